@@ -20,12 +20,12 @@ use servers::Servers;
 #[derive(Parser)]
 #[command(bin_name = "bench/run")]
 struct Arguments {
-    /// Runs only the scenarios whose title contains this text.
+    /// Runs only the scenarios whose title contains this text. Can be repeated.
     #[arg(long, value_name = "TEXT")]
-    only: Option<String>,
-    /// Runs only the subjects whose name contains this text, as for a profile.
+    only: Vec<String>,
+    /// Runs only the subjects whose name contains this text, as for a profile. Can be repeated.
     #[arg(long, value_name = "TEXT")]
-    subject: Option<String>,
+    subject: Vec<String>,
     /// The number of rounds. The subjects take turns in each.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
@@ -46,7 +46,9 @@ async fn main() -> Result<()> {
     if let Some(job) = &arguments.hold {
         return held::hold(serde_json::from_str(job)?).await;
     }
-    let matches = |name: &str, text: &Option<String>| name.contains(text.as_deref().unwrap_or(""));
+    let matches = |name: &str, texts: &[String]| {
+        texts.is_empty() || texts.iter().any(|text| name.contains(text))
+    };
     let mut report = Report::new()?;
     for mut scenario in scenario::all() {
         scenario.subjects.retain(|subject| matches(subject.name(), &arguments.subject));
@@ -66,7 +68,7 @@ async fn main() -> Result<()> {
 
 async fn compare(scenario: &Scenario, arguments: &Arguments) -> Result<Comparison> {
     let servers = Servers::start(scenario.server, scenario.nodes)?;
-    let time = Duration::from_millis(arguments.millis);
+    let time = Duration::from_millis(arguments.millis) * scenario.stretch;
     let mut measured = Vec::new();
     for &subject in &scenario.subjects {
         let callers = round::Callers::connect(subject, scenario, &servers).await?;

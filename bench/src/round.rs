@@ -69,7 +69,9 @@ impl<'a> Callers<'a> {
         let key = self.key(0);
         let counted = self.clients[0].count(&key).await?;
         let (before, began) = (Usage::now(self.urls)?, Instant::now());
-        let running = (0..self.scenario.callers).map(|caller| self.spawn(caller, began + time));
+        // The bare commands cannot wait for a lock.
+        let callers = if self.subject == Subject::BareAlone { 1 } else { self.scenario.callers };
+        let running = (0..callers).map(|caller| self.spawn(caller, began + time));
         let calls = try_join_all(running).await?.into_iter().collect::<Result<Vec<_>>>()?;
         let (elapsed, after) = (began.elapsed(), Usage::now(self.urls)?);
 

@@ -26,6 +26,8 @@ pub(crate) struct Scenario {
     pub(crate) mode: fn(usize) -> Mode,
     pub(crate) section: Duration,
     pub(crate) other_work: Duration,
+    /// The factor by which its rounds are longer, so that each caller has many turns.
+    pub(crate) stretch: u32,
 }
 
 /// Returns the scenario of one client whose callers have a key each.
@@ -42,6 +44,7 @@ fn own_keys(title: impl Into<String>, callers: usize, subjects: &[Subject]) -> S
         mode: |_| Mode::Exclusive,
         section: Duration::ZERO,
         other_work: Duration::ZERO,
+        stretch: 1,
     }
 }
 
@@ -81,7 +84,7 @@ fn free_locks() -> Vec<Scenario> {
 }
 
 fn busy_locks() -> Vec<Scenario> {
-    let all = [&[Blpop][..], &LIBRARIES].concat();
+    let all = [&[Blpop, BareQueue][..], &LIBRARIES].concat();
     let (section, other_work) = (Duration::from_millis(1), Duration::from_millis(2));
     let services = [3, 4, 8, 16].map(|clients| Scenario {
         section,
@@ -89,10 +92,11 @@ fn busy_locks() -> Vec<Scenario> {
         chart: (clients == 8).then_some("services"),
         ..one_key(format!("{clients} services: 1 ms under the lock, 2 ms without"), clients, &all)
     });
+    let tasks = [&[BareAlone][..], &LIBRARIES].concat();
     let loops = [
         Scenario { section, ..one_key("Two clients in a loop, 1 ms under the lock", 2, &all) },
         Scenario { chart: Some("contention"), ..one_key("32 clients in a loop", 32, &all) },
-        Scenario { clients: 1, ..one_key("32 tasks of one client in a loop", 32, &LIBRARIES) },
+        Scenario { clients: 1, ..one_key("32 tasks of one client in a loop", 32, &tasks) },
     ];
     services.into_iter().chain(loops).collect()
 }
@@ -105,11 +109,12 @@ fn several_holders() -> Vec<Scenario> {
         Scenario { mode: |_| Mode::Read, ..one_key("32 readers", 32, &readers) },
         Scenario {
             mode: mixed,
+            stretch: 5,
             ..one_key("32 readers that write every tenth time", 32, &readers[1..])
         },
         Scenario {
             mode: |_| Mode::Permit,
-            ..one_key("64 clients with 8 permits", 64, &[Blpop, Tairlock])
+            ..one_key("64 clients with 8 permits", 64, &[Blpop, BareQueue, Tairlock])
         },
     ]
 }
@@ -118,6 +123,7 @@ fn counters() -> Vec<Scenario> {
     let counter = |(title, clients, callers)| Scenario {
         server: Kind::TairString,
         clients,
+        stretch: if clients > 1 { 5 } else { 1 },
         chart: (clients > 1).then_some("counter"),
         ..one_key(format!("A counter and {title}"), callers, &[LuaIncr, Update, Excas, Watch])
     };

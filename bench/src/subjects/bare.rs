@@ -20,7 +20,7 @@ const RELEASE: &str =
 const RENEW: &str = "if redis.call('GET',KEYS[1])==ARGV[1] then \
     return redis.call('PEXPIRE',KEYS[1],ARGV[2]) end return 0";
 
-fn open(url: &str, nodelay: bool) -> Result<redis::Client> {
+pub(super) fn open(url: &str, nodelay: bool) -> Result<redis::Client> {
     let settings = TcpSettings::default().set_nodelay(nodelay);
     Ok(redis::Client::open(url.into_connection_info()?.set_tcp_settings(settings))?)
 }
@@ -42,8 +42,8 @@ impl Script {
         Ok(Self(script))
     }
 
-    pub(super) fn on(&self, key: &str) -> Cmd {
-        cmd("EVALSHA").arg(self.0.get_hash()).arg(1).arg(key).take()
+    pub(super) fn on(&self, keys: &[&str]) -> Cmd {
+        cmd("EVALSHA").arg(self.0.get_hash()).arg(keys.len()).arg(keys).take()
     }
 }
 
@@ -51,7 +51,7 @@ fn set(key: &str, ttl: Duration) -> Cmd {
     cmd("SET").arg(key).arg(TOKEN).arg("NX").arg("PX").arg(ttl.as_millis()).take()
 }
 
-fn check(reply: &Value) -> Result<()> {
+pub(super) fn check(reply: &Value) -> Result<()> {
     ensure!(matches!(reply, Value::Okay | Value::Int(1)), "a bare command failed: {reply:?}");
     Ok(())
 }
@@ -90,11 +90,13 @@ impl Multiplexed {
 impl Client for Multiplexed {
     async fn call(&self, key: &str, section: &mut Section) -> Result<()> {
         match &self.acquire {
-            Some(script) => self.send(script.on(key).arg(TOKEN).arg(self.ttl.as_millis())).await?,
+            Some(script) => {
+                self.send(script.on(&[key]).arg(TOKEN).arg(self.ttl.as_millis())).await?
+            }
             None => self.send(&set(key, self.ttl)).await?,
         }
         section.run().await?;
-        self.send(self.release.on(key).arg(TOKEN)).await
+        self.send(self.release.on(&[key]).arg(TOKEN)).await
     }
 }
 
@@ -133,7 +135,7 @@ impl Client for Pooled {
     async fn call(&self, key: &str, section: &mut Section) -> Result<()> {
         self.send(&set(key, self.ttl))?;
         section.run().await?;
-        self.send(self.release.on(key).arg(TOKEN))
+        self.send(self.release.on(&[key]).arg(TOKEN))
     }
 }
 
@@ -166,7 +168,7 @@ impl Renewer {
     pub(crate) async fn renew(&mut self, keys: impl Iterator<Item = String>) -> Result<()> {
         let (Self(connection, script, ttl), mut pipeline) = (self, redis::pipe());
         for key in keys {
-            pipeline.add_command(script.on(&key)).arg(TOKEN).arg(ttl.as_millis());
+            pipeline.add_command(script.on(&[&key])).arg(TOKEN).arg(ttl.as_millis());
         }
         Ok(pipeline.exec_async(connection).await?)
     }

@@ -30,7 +30,7 @@ impl LuaIncr {
 #[async_trait]
 impl Client for LuaIncr {
     async fn call(&self, key: &str, _: &mut Section) -> Result<()> {
-        Ok(self.1.on(key).exec_async(&mut self.0.clone()).await?)
+        Ok(self.1.on(&[key]).exec_async(&mut self.0.clone()).await?)
     }
 
     async fn count(&self, key: &str) -> Result<Option<u64>> {

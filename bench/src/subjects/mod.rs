@@ -4,6 +4,7 @@ pub(crate) mod bare;
 mod counters;
 mod own;
 mod peers;
+mod queue;
 
 use std::{sync::Arc, time::Duration};
 
@@ -37,10 +38,12 @@ pub(crate) trait Client: Send + Sync {
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) enum Subject {
     Bare,
+    BareAlone,
     BareNagle,
     BareBlocking,
     ScriptPair,
     Blpop,
+    BareQueue,
     Tairlock,
     TairlockSync,
     Attribute,
@@ -59,9 +62,11 @@ impl Subject {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Bare | Self::BareBlocking => "bare commands",
+            Self::BareAlone => "bare commands of one task",
             Self::BareNagle => "bare, without TCP_NODELAY",
             Self::ScriptPair => "two bare scripts",
             Self::Blpop => "BLPOP, without a lease",
+            Self::BareQueue => "a bare queue",
             Self::Tairlock | Self::Update => "tairlock",
             Self::TairlockSync => "tairlock-sync",
             Self::Attribute => "tairlock, attribute",
@@ -84,12 +89,13 @@ impl Subject {
     /// Connects to one server or to a quorum. Without a server, tairlock runs in memory.
     pub(crate) async fn connect(self, urls: &[String], ttl: Duration) -> Result<Arc<dyn Client>> {
         Ok(match self {
-            Self::Bare | Self::BareNagle | Self::ScriptPair => {
+            Self::Bare | Self::BareAlone | Self::BareNagle | Self::ScriptPair => {
                 let (nodelay, is_scripted) = (self != Self::BareNagle, self == Self::ScriptPair);
                 Arc::new(bare::Multiplexed::connect(urls, ttl, nodelay, is_scripted).await?)
             }
             Self::BareBlocking => Arc::new(bare::Pooled::connect(urls, ttl).await?),
             Self::Blpop => Arc::new(bare::Blpop(bare::connect(&urls[0], true).await?)),
+            Self::BareQueue => Arc::new(queue::Queue::connect(&urls[0], ttl).await?),
             Self::Tairlock => Arc::new(own::Guards(own::connect(urls).await?, ttl)),
             Self::TairlockSync => Arc::new(own::Blocking::connect(urls, ttl)?),
             Self::Attribute => Arc::new(own::Attribute(own::connect(urls).await?)),
