@@ -37,7 +37,7 @@ impl Encoding for SetNxGet {
 
 /// Returns the probe: a `SET` whose TTL is not a number. The server parses the options first, and never writes.
 fn command(key: &Key) -> Command {
-    let command = Command::new("SET").arg(key.to_arc()).arg("probe");
+    let command = Command::new("SET").arg(key).arg("probe");
     command.arg("NX").arg("GET").arg("PX").arg("none")
 }
 
@@ -91,7 +91,7 @@ impl Encoding for Holder {
     }
 
     fn encode(&self, params: &OpParams) -> Command {
-        Command::new("GET").arg(params.key.to_arc())
+        Command::new("GET").arg(&params.key)
     }
 
     fn decode(&self, params: &OpParams, reply: Reply) -> Decoded {
@@ -111,7 +111,7 @@ impl Encoding for Holder {
 }
 
 fn set(params: &OpParams) -> Command {
-    Command::new("SET").arg(params.key.to_arc()).arg(params.token().to_arc())
+    Command::new("SET").arg(&params.key).arg(params.token())
 }
 
 #[cfg(test)]

@@ -19,8 +19,8 @@ impl Encoding for SetIfEq {
     }
 
     fn encode(&self, params: &OpParams) -> Command {
-        let token = || params.token().to_arc();
-        let command = Command::new("SET").arg(params.key.to_arc()).arg(token());
+        let token = || params.token();
+        let command = Command::new("SET").arg(&params.key).arg(token());
         command.arg("IFEQ").arg(token()).arg("GET").arg("PX").arg(params.ttl().as_millis())
     }
 
@@ -41,7 +41,7 @@ impl Encoding for SetIfEq {
 
     fn probe(&self) -> Option<Probe> {
         fn command(key: &Key) -> Command {
-            let command = Command::new("SET").arg(key.to_arc()).arg("probe");
+            let command = Command::new("SET").arg(key).arg("probe");
             command.arg("IFEQ").arg("nothing").arg("GET")
         }
         fn interpret(reply: &Reply) -> Support {
@@ -64,7 +64,7 @@ impl Encoding for DelIfEq {
     }
 
     fn encode(&self, params: &OpParams) -> Command {
-        Command::new("DELIFEQ").arg(params.key.to_arc()).arg(params.token().to_arc())
+        Command::new("DELIFEQ").arg(&params.key).arg(params.token())
     }
 
     fn decode(&self, _params: &OpParams, reply: Reply) -> Decoded {
@@ -73,7 +73,7 @@ impl Encoding for DelIfEq {
 
     fn probe(&self) -> Option<Probe> {
         fn command(key: &Key) -> Command {
-            Command::new("DELIFEQ").arg(key.to_arc()).arg("probe")
+            Command::new("DELIFEQ").arg(key).arg("probe")
         }
         Some(Probe { listed_as: Some("delifeq"), command, interpret: int_means_supported })
     }
@@ -89,7 +89,7 @@ impl Encoding for DelEx {
     }
 
     fn encode(&self, params: &OpParams) -> Command {
-        Command::new("DELEX").arg(params.key.to_arc()).arg("IFEQ").arg(params.token().to_arc())
+        Command::new("DELEX").arg(&params.key).arg("IFEQ").arg(params.token())
     }
 
     fn decode(&self, _params: &OpParams, reply: Reply) -> Decoded {
@@ -98,7 +98,7 @@ impl Encoding for DelEx {
 
     fn probe(&self) -> Option<Probe> {
         fn command(key: &Key) -> Command {
-            Command::new("DELEX").arg(key.to_arc()).arg("IFEQ").arg("probe")
+            Command::new("DELEX").arg(key).arg("IFEQ").arg("probe")
         }
         Some(Probe { listed_as: Some("delex"), command, interpret: int_means_supported })
     }
@@ -123,7 +123,7 @@ impl Encoding for Exists {
     }
 
     fn encode(&self, params: &OpParams) -> Command {
-        Command::new("EXISTS").arg(params.key.to_arc())
+        Command::new("EXISTS").arg(&params.key)
     }
 
     fn decode(&self, _params: &OpParams, reply: Reply) -> Decoded {

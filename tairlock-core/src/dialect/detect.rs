@@ -1,7 +1,5 @@
 //! [`Detection`]: finds the encodings that a server supports, once per connection and without side effects.
 
-use std::sync::Arc;
-
 use super::{Batch, Capabilities, Command, OpKind, Probe, Reply, Support, in_transaction};
 use crate::{BackendError, BackendErrorKind, Key};
 
@@ -23,7 +21,7 @@ pub fn ping() -> Batch {
 /// Returns the command that logs in, as the default user without `user`.
 #[must_use]
 pub fn login(user: Option<&str>, password: &str) -> Batch {
-    let words = user.into_iter().chain([password]).map(|word| Arc::<[u8]>::from(word.as_bytes()));
+    let words = user.into_iter().chain([password]).map(|word| word.as_bytes());
     vec![words.fold(Command::new("AUTH"), Command::arg)]
 }
 

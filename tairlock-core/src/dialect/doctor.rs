@@ -27,15 +27,15 @@ const REQUIRED_COMMANDS: [(&str, CommandFn); 7] = [
     ("DEL", |key| about("DEL", key)),
     ("PEXPIRE", |key| about("PEXPIRE", key).arg("1")),
     ("PTTL", |key| about("PTTL", key)),
-    ("EVAL", |key| Command::new("EVAL").arg("return 1").arg("1").arg(key.to_arc())),
-    ("EVALSHA", |key| Command::new("EVALSHA").arg(NO_SCRIPT).arg("1").arg(key.to_arc())),
+    ("EVAL", |key| Command::new("EVAL").arg("return 1").arg("1").arg(key)),
+    ("EVALSHA", |key| Command::new("EVALSHA").arg(NO_SCRIPT).arg("1").arg(key)),
 ];
 
 /// A digest that no script has.
 const NO_SCRIPT: &str = "0000000000000000000000000000000000000000";
 
 fn about(command: &'static str, key: &Key) -> Command {
-    Command::new(command).arg(key.to_arc())
+    Command::new(command).arg(key)
 }
 
 /// Returns the diagnostic commands. `key` must not exist.

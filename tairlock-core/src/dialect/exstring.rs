@@ -58,16 +58,16 @@ fn encode_script(params: &OpParams, form: Form) -> Command {
     let run = |script: &'static LuaScript| script.command(form, &[&params.key]);
     match params.action() {
         ValueAction::Swap { expected, new } => {
-            let command = run(&SWAP).arg(new.value.clone()).arg(*expected);
+            let command = run(&SWAP).arg(&new.value).arg(*expected);
             expiry(command, new.expiry)
         }
         ValueAction::Create { new, first } => {
             let command = begin(run(&PUT).arg("create"), *first);
-            expiry(command.arg(new.value.clone()), new.expiry)
+            expiry(command.arg(&new.value), new.expiry)
         }
         ValueAction::Overwrite { new, first } => {
             let command = begin(run(&PUT).arg("overwrite"), *first);
-            expiry(command.arg(new.value.clone()), new.expiry)
+            expiry(command.arg(&new.value), new.expiry)
         }
         ValueAction::Read | ValueAction::Remove { .. } => {
             run(&REMOVE).arg(params.action().expected().unwrap_or_default())
@@ -113,10 +113,10 @@ impl Encoding for ExString {
     fn encode(&self, params: &OpParams) -> Command {
         match (Self::form(params.action()), params.action()) {
             (ExForm::Swap, ValueAction::Swap { expected, new }) => {
-                keyed("EXCAS", params).arg(new.value.clone()).arg(*expected)
+                keyed("EXCAS", params).arg(&new.value).arg(*expected)
             }
             (ExForm::SwapAndGet, ValueAction::Swap { expected, new }) => {
-                let command = keyed("EXSET", params).arg(new.value.clone()).arg("XX");
+                let command = keyed("EXSET", params).arg(&new.value).arg("XX");
                 with_px(command.arg("VER").arg(*expected), new.expiry).arg("WITHVERSION")
             }
             (ExForm::Remove, ValueAction::Remove { expected }) => {
@@ -170,14 +170,14 @@ impl Encoding for ExString {
 
     fn probe(&self) -> Option<Probe> {
         fn command(key: &Key) -> Command {
-            Command::new("EXCAS").arg(key.to_arc()).arg("probe").arg(1_u64)
+            Command::new("EXCAS").arg(key).arg("probe").arg(1_u64)
         }
         Some(Probe { listed_as: Some("excas"), command, interpret: int_means_supported })
     }
 }
 
 fn keyed(name: &'static str, params: &OpParams) -> Command {
-    Command::new(name).arg(params.key.to_arc())
+    Command::new(name).arg(&params.key)
 }
 
 fn with_px(command: Command, expiry: Expiry) -> Command {
@@ -286,7 +286,7 @@ impl Encoding for OverwriteLargeVersion {
         let ValueAction::Overwrite { new, .. } = params.action() else {
             return keyed("EXGET", params);
         };
-        let command = keyed("EXSET", params).arg(new.value.clone()).arg("XX");
+        let command = keyed("EXSET", params).arg(&new.value).arg("XX");
         with_px(command, new.expiry).arg("WITHVERSION")
     }
 

@@ -16,7 +16,7 @@ pub(super) static ACQUIRE: ScriptEncoding = script_encoding!(encode, decode);
 
 fn encode(params: &OpParams, form: Form) -> Command {
     let command = FENCE.command(form, &[&params.key, &fence_key(&params.key)]);
-    let command = command.arg(params.token().to_arc()).arg(params.ttl().as_millis());
+    let command = command.arg(params.token()).arg(params.ttl().as_millis());
     command.arg(u64::try_from(fence::retention(params.ttl()).as_millis()).unwrap_or(u64::MAX >> 11))
 }
 

@@ -21,7 +21,7 @@ fn encode(params: &OpParams, form: Form) -> Command {
     match params.fenced() {
         FencedAction::Get => GET.command(form, &[&params.key]),
         FencedAction::Set(FencedValue { value, fence }) => {
-            SET.command(form, &[&params.key]).arg(value.clone()).arg(*fence)
+            SET.command(form, &[&params.key]).arg(value).arg(*fence)
         }
     }
 }

@@ -140,7 +140,7 @@ pub(super) fn wrong_type(kind: &str, here: &str) -> BackendError {
 }
 
 fn written(command: Command, new: &NewValue) -> Command {
-    command.arg(new.value.clone()).arg(new.write_id.0)
+    command.arg(&new.value).arg(new.write_id.0)
 }
 
 pub(super) fn begin(command: Command, first: InitialVersion) -> Command {

@@ -23,7 +23,7 @@ impl Encoding for GetPttl {
     }
 
     fn encode(&self, params: &OpParams) -> Command {
-        Command::new("GET").arg(params.key.to_arc())
+        Command::new("GET").arg(&params.key)
     }
 
     fn encode_trailing(&self, params: &OpParams) -> Batch {
@@ -53,7 +53,7 @@ impl Encoding for GetDel {
     }
 
     fn encode_trailing(&self, params: &OpParams) -> Batch {
-        vec![Command::new("GETDEL").arg(params.key.to_arc())]
+        vec![Command::new("GETDEL").arg(&params.key)]
     }
 
     fn decode(&self, _params: &OpParams, reply: Reply) -> Decoded {
@@ -89,7 +89,7 @@ fn decode_script(reply: Reply) -> Decoded {
 }
 
 fn pttl(params: &OpParams) -> Command {
-    Command::new("PTTL").arg(params.key.to_arc())
+    Command::new("PTTL").arg(&params.key)
 }
 
 pub(super) fn key_state(

@@ -1,7 +1,5 @@
 //! The commands that list locks: `SCAN` for the keys, then the beginning of each value, and its TTL.
 
-use std::sync::Arc;
-
 use super::{Batch, Command, Decoded, Reply, inspect};
 use crate::{
     BackendError, BackendErrorKind,
@@ -20,7 +18,7 @@ const MAX_TOKEN: u64 = 256;
 /// Returns the command that fetches a page of the keys that match `pattern`.
 #[must_use]
 pub fn scan(cursor: u64, pattern: &[u8]) -> Batch {
-    let command = Command::new("SCAN").arg(cursor).arg("MATCH").arg(Arc::<[u8]>::from(pattern));
+    let command = Command::new("SCAN").arg(cursor).arg("MATCH").arg(pattern);
     vec![command.arg("COUNT").arg(PAGE)]
 }
 
@@ -51,8 +49,7 @@ pub fn parse_scan(reply: Option<Reply>) -> Result<(u64, Vec<Vec<u8>>), BackendEr
 /// Returns the two commands that read the beginning of the value of `key`, and its TTL.
 #[must_use]
 pub fn key_state(key: &[u8]) -> [Command; 2] {
-    let key = Arc::<[u8]>::from(key);
-    let value = Command::new("GETRANGE").arg(Arc::clone(&key)).arg("0").arg(MAX_TOKEN - 1);
+    let value = Command::new("GETRANGE").arg(key).arg("0").arg(MAX_TOKEN - 1);
     [value, Command::new("PTTL").arg(key)]
 }
 

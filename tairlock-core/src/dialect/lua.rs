@@ -21,12 +21,16 @@ impl LuaScript {
 
     /// Returns the command that runs the script on `keys`. The caller appends the arguments.
     pub(super) fn command(&'static self, form: Form, keys: &[&Key]) -> Command {
+        keys.iter().fold(self.without_keys(form, keys.len()), |command, &key| command.arg(key))
+    }
+
+    /// Returns the command that runs the script. The caller appends `count` keys, and then the arguments.
+    pub(super) fn without_keys(&'static self, form: Form, count: usize) -> Command {
         let command = match form {
             Form::Digest => Command::new("EVALSHA").arg(self.digest.as_str()),
             Form::Inline => Command::new("EVAL").arg(self.source),
         };
-        let command = command.arg(keys.len() as u64);
-        keys.iter().fold(command, |command, key| command.arg(key.to_arc()))
+        command.arg(count as u64)
     }
 }
 
@@ -69,7 +73,7 @@ impl Encoding for ScriptEncoding {
 
     fn probe(&self) -> Option<Probe> {
         // With a key, because some proxies refuse a script without one.
-        let command = |key: &Key| Command::new("EVAL").arg("return 1").arg(1_u64).arg(key.to_arc());
+        let command = |key: &Key| Command::new("EVAL").arg("return 1").arg(1_u64).arg(key);
         let interpret = |reply: &Reply| match reply {
             // A user who may not run scripts, and not one who is confined to other keys.
             Reply::Error(error)

@@ -1,6 +1,6 @@
 //! Locks with permits as scripts: read/write locks and semaphores.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use super::{
     Command, Decoded, Encoding, OpArgs, OpKind, OpParams, Reply,
@@ -15,15 +15,16 @@ use crate::{
 
 static ACQUIRE_SCRIPT: LuaScript = lua_script!(
     "permits_enter.lua",
+    "join.lua",
+    "permits_join.lua",
     "issue_fence.lua",
     "queue.lua",
-    "join.lua",
     "permits.lua",
     "permits_acquire.lua"
 );
 static RELEASE_SCRIPT: LuaScript = lua_script!(
     "permits_leave.lua",
-    "permits_unqueued.lua",
+    "permits_usual.lua",
     "issue_fence.lua",
     "queue.lua",
     "permits.lua",
@@ -86,37 +87,31 @@ fn acquire(params: &OpParams, form: Form) -> Command {
         (true, false) => "try",
         (false, false) => "join",
     };
-    let command = queue::with_entry(queue::script(&ACQUIRE_SCRIPT, form, &params.key), entry);
+    let command = queue::with_lease(queue::script(&ACQUIRE_SCRIPT, form, &params.key), entry);
     let Some(Permits { kind, count }) = entry.token.permits() else { return command };
-    command.arg(mode).arg(kind.name()).arg(u64::from(kind.capacity())).arg(u64::from(count))
+    let command =
+        command.arg(mode).arg(kind.name()).arg(u64::from(kind.capacity())).arg(u64::from(count));
+    if mode == "try" { command } else { queue::with_record(command, entry) }
 }
 
 fn release(params: &OpParams, form: Form) -> Command {
-    let command = queue::script(&RELEASE_SCRIPT, form, &params.key);
-    if let OpArgs::Decline(waiter) = params.args {
-        let waiter = Arc::<[u8]>::from(waiter.to_hex().into_bytes());
-        return command.arg(waiter).arg(0_u64).arg("id").arg(0_u64);
-    }
-    let (token, retain) = params.leave();
-    let kind = token.permits().map_or(LockKind::Exclusive, |permits| permits.kind);
-    let command = command.arg(token.to_arc()).arg(retain.map_or(0, |rest| rest.as_millis()));
-    command.arg(kind.name()).arg(u64::from(kind.capacity()))
+    queue::with_departure(queue::script(&RELEASE_SCRIPT, form, &params.key), params)
 }
 
 fn renew(params: &OpParams, form: Form) -> Command {
     let command = RENEW_SCRIPT.command(form, &[&params.key]);
-    command.arg(params.token().to_arc()).arg(params.ttl().as_millis())
+    command.arg(params.token()).arg(params.ttl().as_millis())
 }
 
 fn resume(params: &OpParams, form: Form) -> Command {
     let (detached, token, ttl) = params.resume();
     let command = RESUME_SCRIPT.command(form, &[&params.key]);
-    command.arg(detached.to_arc()).arg(token.to_arc()).arg(ttl.as_millis())
+    command.arg(detached).arg(token).arg(ttl.as_millis())
 }
 
 fn resize(params: &OpParams, form: Form) -> Command {
     let command = queue::script(&RESIZE_SCRIPT, form, &params.key).arg("");
-    command.arg(u64::from(params.permits())).arg("semaphore").arg(0_u64)
+    command.arg(u64::from(params.permits())).arg("semaphore")
 }
 
 fn on_resized(_: &OpParams, reply: Reply) -> Decoded {
@@ -142,7 +137,7 @@ impl Encoding for Kind {
     }
 
     fn encode(&self, params: &OpParams) -> Command {
-        Command::new("HGET").arg(params.key.to_arc()).arg("state")
+        Command::new("HGET").arg(&params.key).arg("state")
     }
 
     fn decode(&self, _params: &OpParams, reply: Reply) -> Decoded {

@@ -1,6 +1,6 @@
 //! The server's queue for a lock: scripts on the lock's key, its queue, its waiters and its last fence.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use super::{
     Command, Decoded, Encoding, OpArgs, OpParams, Reply,
@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     BackendError, BackendErrorKind, Key, LockKind,
-    key::slot::{queue_key, script_keys, waiters_key},
+    key::slot::{companion_parts, queue_key, slot_tag, waiters_key},
     lease::fence,
     op::{
         PubSubChannel, QueueEntry, QueueEvent, QueueMessage, Response, WaiterId, entry_lifetime,
@@ -43,7 +43,7 @@ impl Encoding for ZCard {
     }
 
     fn encode(&self, params: &OpParams) -> Command {
-        Command::new("ZCARD").arg(queue_key(&params.key).to_arc())
+        Command::new("ZCARD").arg(&queue_key(&params.key))
     }
 
     fn decode(&self, params: &OpParams, reply: Reply) -> Decoded {
@@ -59,36 +59,42 @@ impl Encoding for ZCard {
 
 fn enter(params: &OpParams, form: Form) -> Command {
     let entry = params.entry();
-    let command = with_entry(script(&ENTER_SCRIPT, form, &params.key), entry);
-    command.arg(u64::from(entry.is_refresh))
+    let command = with_lease(script(&ENTER_SCRIPT, form, &params.key), entry);
+    let command = with_record(command, entry);
+    if entry.is_refresh { command.arg("refresh") } else { command }
 }
 
-/// Appends the arguments that all scripts have in common which enqueue a waiter.
-pub(super) fn with_entry(command: Command, entry: &QueueEntry) -> Command {
-    let lifetime = millis(entry_lifetime(entry.ttl));
-    command
-        .arg(entry.token.to_arc())
-        .arg(entry.ttl.as_millis())
-        .arg(fence_retention(entry))
-        .arg(lifetime)
-        .arg(lifetime * 2)
-        .arg(Arc::<[u8]>::from(record(entry)))
+/// Appends the arguments that all scripts have in common which grant a lease.
+pub(super) fn with_lease(command: Command, entry: &QueueEntry) -> Command {
+    command.arg(&entry.token).arg(entry.ttl.as_millis()).arg(fence_retention(entry))
 }
 
-/// Returns the record of a waiter, which the script stores behind the time. `queue.lua` describes it.
-fn record(entry: &QueueEntry) -> Vec<u8> {
+/// Appends the lifetime of a waiter, and its record. The script stores that behind the time; `queue.lua` describes it.
+pub(super) fn with_record(command: Command, entry: &QueueEntry) -> Command {
     let PubSubChannel { name, is_sharded } = &entry.channel;
-    let fields = format!(
-        " {lifetime:07} {waiter} {publish:>8} {ttl:010} {retention:010} ",
-        lifetime = entry_lifetime(entry.ttl).as_micros(),
-        waiter = WaiterId::new(&entry.token).to_hex(),
-        publish = if *is_sharded { "SPUBLISH" } else { "PUBLISH" },
-        ttl = entry.ttl.as_millis(),
-        retention = fence_retention(entry),
-    );
-    let permits = entry.token.permits();
-    let permits = permits.map_or_else(String::new, |permits| format!("{:010} ", permits.count));
-    [fields.as_bytes(), permits.as_bytes(), name].concat()
+    let lifetime = millis(entry_lifetime(entry.ttl));
+    let permits = entry.token.permits().map(|permits| field::<11>(permits.count.into()));
+    command.arg(lifetime).joined(&[
+        &field::<8>(u64::try_from(entry_lifetime(entry.ttl).as_micros()).unwrap_or_default()),
+        b" ",
+        &WaiterId::new(&entry.token).to_hex(),
+        if *is_sharded { b" SPUBLISH" } else { b"  PUBLISH" },
+        &field::<11>(entry.ttl.as_millis()),
+        &field::<11>(fence_retention(entry)),
+        permits.as_ref().map_or(&[], |permits| permits),
+        b" ",
+        name,
+    ])
+}
+
+/// Returns a field of a record: a space, and `number` with leading zeros.
+fn field<const WIDTH: usize>(mut number: u64) -> [u8; WIDTH] {
+    let mut field = [b' '; WIDTH];
+    for digit in field[1..].iter_mut().rev() {
+        *digit = b'0' + (number % 10) as u8;
+        number /= 10;
+    }
+    field
 }
 
 /// Returns the time for which the fence of a grant is kept, in milliseconds; 0 if none is requested.
@@ -98,6 +104,7 @@ fn fence_retention(entry: &QueueEntry) -> u64 {
 
 pub(super) fn on_entered(params: &OpParams, reply: Reply) -> Decoded {
     let parts = match reply {
+        Reply::Int(1) => return Decoded::Response(Response::Granted),
         Reply::Array(parts) => parts,
         other => return Decoded::unexpected(other),
     };
@@ -146,13 +153,20 @@ pub(super) fn other_kind(state: Option<&Reply>) -> Decoded {
 }
 
 fn leave(params: &OpParams, form: Form) -> Command {
-    let command = script(&LEAVE_SCRIPT, form, &params.key);
+    with_departure(script(&LEAVE_SCRIPT, form, &params.key), params)
+}
+
+/// Appends the arguments of a release: the token or the ID of a waiter, and the rest of `min_hold`.
+pub(super) fn with_departure(command: Command, params: &OpParams) -> Command {
     if let OpArgs::Decline(waiter) = params.args {
-        let waiter = Arc::<[u8]>::from(waiter.to_hex().into_bytes());
-        return command.arg(waiter).arg(0_u64).arg("id");
+        return command.arg(waiter.to_hex().as_slice()).arg(0_u64).arg("id");
     }
     let (token, retain) = params.leave();
-    command.arg(token.to_arc()).arg(retain.map_or(0, |rest| rest.as_millis()))
+    let command = command.arg(token);
+    match retain {
+        Some(rest) => command.arg(rest.as_millis()),
+        None => command,
+    }
 }
 
 pub(super) fn on_left(_: &OpParams, reply: Reply) -> Decoded {
@@ -166,9 +180,18 @@ pub(super) fn on_left(_: &OpParams, reply: Reply) -> Decoded {
     })
 }
 
+/// Returns the command that runs `script` on the lock's key and its companions.
+///
+/// The last key is never written, so a cluster refuses the scripts while the slot moves. A script whose keys all exist would
+/// start then, and abort halfway at a key that it has just emptied.
 pub(super) fn script(script: &'static LuaScript, form: Form, key: &Key) -> Command {
-    let [queue, waiters, fence, absent] = script_keys(key);
-    script.command(form, &[key, &queue, &waiters, &fence, &absent])
+    const COMPANIONS: [&str; 4] = ["queue", "waiters", "fence", "absent"];
+    let mut digits = itoa::Buffer::new();
+    let tag = digits.format(slot_tag(key));
+    let command = script.without_keys(form, 1 + COMPANIONS.len()).arg(key);
+    COMPANIONS
+        .iter()
+        .fold(command, |command, name| command.joined(&companion_parts(tag, key, name)))
 }
 
 pub(super) fn unexpected() -> Decoded {
@@ -187,15 +210,15 @@ pub(super) fn trial(key: &Key) -> Command {
                   return redis.call('PUBLISH', ARGV[1], '')";
     let keys = [queue_key(key), waiters_key(key)];
     let command = Command::new("EVAL").arg(script).arg("2");
-    let command = keys.iter().fold(command, |command, key| command.arg(key.to_arc()));
-    command.arg(PubSubChannel::generate().name)
+    let command = keys.iter().fold(command, |command, key| command.arg(key));
+    command.arg(&PubSubChannel::generate().name)
 }
 
 /// Returns the command that subscribes a connection to the channel of its client.
 #[must_use]
 pub fn subscribe(channel: &PubSubChannel) -> Command {
     let name = if channel.is_sharded { "SSUBSCRIBE" } else { "SUBSCRIBE" };
-    Command::new(name).arg(Arc::clone(&channel.name))
+    Command::new(name).arg(&channel.name)
 }
 
 /// Returns the command that begins or ends the subscription to a sharded channel.
@@ -204,13 +227,13 @@ pub fn change_subscription(channel: &PubSubChannel, subscribes: bool) -> Command
     if subscribes {
         return subscribe(channel);
     }
-    Command::new("SUNSUBSCRIBE").arg(Arc::clone(&channel.name))
+    Command::new("SUNSUBSCRIBE").arg(&channel.name)
 }
 
 /// Returns the command that wakes the reader of a sharded channel, by a message about no waiter.
 #[must_use]
 pub fn wake_sharded(channel: &PubSubChannel) -> Command {
-    Command::new("SPUBLISH").arg(Arc::clone(&channel.name)).arg("")
+    Command::new("SPUBLISH").arg(&channel.name).arg("")
 }
 
 /// Parses a message on the channel of a client; `None` if another program sent it.
@@ -227,8 +250,7 @@ pub fn parse_queue_message(message: &[u8]) -> Option<QueueMessage> {
         "enter" => QueueEvent::EnterAgain,
         "granted" => {
             let fence = next_word()?.parse().ok()?;
-            let behind = next_word()?.parse().ok()?;
-            QueueEvent::HandedOver { fence: Some(fence).filter(|&fence| fence != 0), behind }
+            QueueEvent::HandedOver { fence: Some(fence).filter(|&fence| fence != 0) }
         }
         _ => return None,
     };
@@ -253,7 +275,8 @@ mod tests {
                 channel: PubSubChannel { name: b"clients".as_slice().into(), is_sharded: false },
                 is_refresh: false,
             };
-            let record = [b"1700000000000000".as_slice(), &record(&entry)].concat();
+            let command = with_record(Command::new("EVAL"), &entry);
+            let record = [b"1700000000000000".as_slice(), command.args().last().unwrap()].concat();
             assert_eq!(&record[25..32], b"a9993e3", "{}", record.escape_ascii());
             assert_eq!(&record[97..], b"clients", "{}", record.escape_ascii());
             assert!(entry_lifetime(entry.ttl) <= Duration::from_secs(3), "the scripts assume it");
@@ -267,12 +290,12 @@ mod tests {
         let parse = |text: String| parse_queue_message(text.as_bytes());
         let message =
             |key: &str, event| Some(QueueMessage { key: Key::new(key).unwrap(), waiter, event });
-        let handed_over = |fence, behind| QueueEvent::HandedOver { fence, behind };
-        assert_eq!(parse(format!("granted 0 2 {id} k")), message("k", handed_over(None, 2)));
-        let fenced = message("a b\n", handed_over(Some(17), 0));
-        assert_eq!(parse(format!("granted 17 0 {id} a b\n")), fenced);
+        let handed_over = |fence| QueueEvent::HandedOver { fence };
+        assert_eq!(parse(format!("granted 0 {id} k")), message("k", handed_over(None)));
+        let fenced = message("a b\n", handed_over(Some(17)));
+        assert_eq!(parse(format!("granted 17 {id} a b\n")), fenced);
         assert_eq!(parse(format!("enter {id} k")), message("k", QueueEvent::EnterAgain));
-        for foreign in ["", "enter", "enter x k", "hello you", "granted 1 x", "granted 1 2 3 k"] {
+        for foreign in ["", "enter", "enter x k", "hello you", "granted 1 x", "granted 1 2 k"] {
             assert_eq!(parse(foreign.to_owned()), None, "{foreign}");
         }
         assert_eq!(parse(format!("enter {id} ")), None, "no lock has an empty key");

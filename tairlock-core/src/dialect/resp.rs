@@ -2,59 +2,73 @@
 
 use std::{borrow::Cow, fmt, sync::Arc};
 
-use crate::BackendError;
+use crate::{BackendError, Key, Token};
 
 /// Commands that are sent together.
 pub type Batch = Vec<Command>;
 
 /// A command with its arguments.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Command(Vec<Arg>);
-
-/// An argument. Keys and tokens are shared, not copied.
-#[derive(Clone, PartialEq, Eq)]
-pub enum Arg {
-    /// A constant word of the protocol.
-    Static(&'static str),
-    /// A key or token.
-    Shared(Arc<[u8]>),
-    /// A number, which needs no allocation.
-    Number(Decimal),
-    /// Any other bytes.
-    Owned(Vec<u8>),
+pub struct Command {
+    /// Each argument behind its length.
+    bytes: Vec<u8>,
+    count: usize,
 }
 
-/// The decimal digits of a number.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Decimal {
-    digits: [u8; u64::MAX.ilog10() as usize + 1],
-    len: u8,
+/// A value that can be an argument of a command.
+pub trait Arg {
+    /// Appends the value as one argument.
+    fn append_to(self, command: &mut Command);
 }
+
+/// The size of an argument's length.
+const LENGTH: usize = size_of::<usize>();
 
 impl Command {
     /// Creates the command `name` without arguments.
     #[must_use]
     pub fn new(name: &'static str) -> Self {
-        // The usual commands fit, and then need one allocation.
-        Self(Vec::with_capacity(10)).arg(name)
+        // The scripts of the queue fit, and then need one allocation.
+        Self { bytes: Vec::with_capacity(768), count: 0 }.arg(name)
     }
 
     /// Appends an argument.
     #[must_use]
-    pub fn arg(mut self, arg: impl Into<Arg>) -> Self {
-        self.0.push(arg.into());
+    pub fn arg(mut self, arg: impl Arg) -> Self {
+        arg.append_to(&mut self);
         self
+    }
+
+    /// Appends one argument that consists of `parts`.
+    #[must_use]
+    pub(super) fn joined(mut self, parts: &[&[u8]]) -> Self {
+        self.begin_arg(parts.iter().map(|part| part.len()).sum());
+        parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
+        self
+    }
+
+    fn begin_arg(&mut self, length: usize) {
+        self.bytes.reserve(LENGTH + length);
+        self.bytes.extend_from_slice(&length.to_ne_bytes());
+        self.count += 1;
     }
 
     /// Returns the command's name and arguments, in order.
     #[must_use]
     pub fn args(&self) -> impl ExactSizeIterator<Item = &[u8]> {
-        self.0.iter().map(|arg| match arg {
-            Arg::Static(word) => word.as_bytes(),
-            Arg::Shared(bytes) => bytes,
-            Arg::Number(Decimal { digits, len }) => &digits[..usize::from(*len)],
-            Arg::Owned(bytes) => bytes,
+        let mut rest = self.bytes.as_slice();
+        (0..self.count).map(move |_| {
+            let (length, behind) = rest.split_first_chunk().expect("a length for each argument");
+            let arg;
+            (arg, rest) = behind.split_at(usize::from_ne_bytes(*length));
+            arg
         })
+    }
+
+    /// Returns the size of the name and all arguments, in bytes.
+    #[must_use]
+    pub const fn size(&self) -> usize {
+        self.bytes.len() - self.count * LENGTH
     }
 
     /// Returns the command's name.
@@ -64,41 +78,47 @@ impl Command {
     }
 }
 
-impl From<&'static str> for Arg {
-    fn from(word: &'static str) -> Self {
-        Self::Static(word)
+impl Arg for &[u8] {
+    fn append_to(self, command: &mut Command) {
+        command.begin_arg(self.len());
+        command.bytes.extend_from_slice(self);
     }
 }
 
-impl From<Arc<[u8]>> for Arg {
-    fn from(bytes: Arc<[u8]>) -> Self {
-        Self::Shared(bytes)
+impl Arg for &Arc<[u8]> {
+    fn append_to(self, command: &mut Command) {
+        self.as_ref().append_to(command);
     }
 }
 
-impl From<u64> for Arg {
-    fn from(number: u64) -> Self {
-        let mut buffer = itoa::Buffer::new();
-        let text = buffer.format(number).as_bytes();
-        let mut decimal = Decimal { digits: [0; _], len: text.len() as u8 };
-        decimal.digits[..text.len()].copy_from_slice(text);
-        Self::Number(decimal)
+impl Arg for &str {
+    fn append_to(self, command: &mut Command) {
+        self.as_bytes().append_to(command);
+    }
+}
+
+impl Arg for &Key {
+    fn append_to(self, command: &mut Command) {
+        self.as_bytes().append_to(command);
+    }
+}
+
+impl Arg for &Token {
+    fn append_to(self, command: &mut Command) {
+        self.as_bytes().append_to(command);
+    }
+}
+
+impl Arg for u64 {
+    fn append_to(self, command: &mut Command) {
+        itoa::Buffer::new().format(self).append_to(command);
     }
 }
 
 /// Formats the name and the number of arguments only, because the arguments contain tokens.
 impl fmt::Debug for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (+{} arguments)", self.name(), self.0.len() - 1)
-    }
-}
-
-impl fmt::Debug for Arg {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Static(word) => word,
-            Self::Shared(_) | Self::Number(_) | Self::Owned(_) => "…",
-        })
+        write!(f, "{} (+{} arguments)", self.name(), self.count - 1)
     }
 }
 

@@ -25,17 +25,17 @@ pub(super) static RESUME: ScriptEncoding =
 
 fn renew(params: &OpParams, form: Form) -> Command {
     let command = RENEW_SCRIPT.command(form, &[&params.key]);
-    command.arg(params.token().to_arc()).arg(params.ttl().as_millis())
+    command.arg(params.token()).arg(params.ttl().as_millis())
 }
 
 fn release(params: &OpParams, form: Form) -> Command {
-    RELEASE_SCRIPT.command(form, &[&params.key]).arg(params.token().to_arc())
+    RELEASE_SCRIPT.command(form, &[&params.key]).arg(params.token())
 }
 
 fn resume(params: &OpParams, form: Form) -> Command {
     let (detached, token, ttl) = params.resume();
     let command = RESUME_SCRIPT.command(form, &[&params.key]);
-    command.arg(detached.to_arc()).arg(token.to_arc()).arg(ttl.as_millis())
+    command.arg(detached).arg(token).arg(ttl.as_millis())
 }
 
 /// Decodes the reply of a script that compares the token.

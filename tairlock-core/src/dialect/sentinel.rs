@@ -1,18 +1,12 @@
 //! The commands to a sentinel, and `ROLE` for the server that a sentinel names.
 
-use std::sync::Arc;
-
 use super::{Batch, Command, Reply};
 use crate::{BackendError, BackendErrorKind, proto::Address};
 
 /// Returns the command that queries the address of the primary called `name`.
 #[must_use]
 pub fn get_master_addr(name: &str) -> Batch {
-    vec![
-        Command::new("SENTINEL")
-            .arg("GET-MASTER-ADDR-BY-NAME")
-            .arg(Arc::<[u8]>::from(name.as_bytes())),
-    ]
+    vec![Command::new("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(name.as_bytes())]
 }
 
 /// Parses a sentinel's reply to [`get_master_addr`]; `None` if the sentinel watches no primary of that name.

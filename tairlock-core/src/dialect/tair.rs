@@ -20,8 +20,8 @@ impl Encoding for Cas {
     }
 
     fn encode(&self, params: &OpParams) -> Command {
-        let token = || params.token().to_arc();
-        let command = Command::new("CAS").arg(params.key.to_arc()).arg(token()).arg(token());
+        let token = || params.token();
+        let command = Command::new("CAS").arg(&params.key).arg(token()).arg(token());
         command.arg("PX").arg(params.ttl().as_millis())
     }
 
@@ -31,7 +31,7 @@ impl Encoding for Cas {
 
     fn probe(&self) -> Option<Probe> {
         fn command(key: &Key) -> Command {
-            Command::new("CAS").arg(key.to_arc()).arg("probe").arg("probe")
+            Command::new("CAS").arg(key).arg("probe").arg("probe")
         }
         Some(Probe { listed_as: Some("cas"), command, interpret: int_means_supported })
     }
@@ -47,7 +47,7 @@ impl Encoding for Cad {
     }
 
     fn encode(&self, params: &OpParams) -> Command {
-        Command::new("CAD").arg(params.key.to_arc()).arg(params.token().to_arc())
+        Command::new("CAD").arg(&params.key).arg(params.token())
     }
 
     fn decode(&self, _params: &OpParams, reply: Reply) -> Decoded {
@@ -56,7 +56,7 @@ impl Encoding for Cad {
 
     fn probe(&self) -> Option<Probe> {
         fn command(key: &Key) -> Command {
-            Command::new("CAD").arg(key.to_arc()).arg("probe")
+            Command::new("CAD").arg(key).arg("probe")
         }
         Some(Probe { listed_as: Some("cad"), command, interpret: int_means_supported })
     }

@@ -18,7 +18,7 @@ impl Encoding for Pttl {
     }
 
     fn encode(&self, params: &OpParams) -> Command {
-        Command::new("PTTL").arg(params.key.to_arc())
+        Command::new("PTTL").arg(&params.key)
     }
 
     fn decode(&self, _params: &OpParams, reply: Reply) -> Decoded {

@@ -57,10 +57,6 @@ impl Key {
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
-
-    pub(crate) fn to_arc(&self) -> Arc<[u8]> {
-        Arc::clone(&self.0)
-    }
 }
 
 impl fmt::Display for Key {

@@ -39,15 +39,6 @@ pub fn waiters_key(key: &Key) -> Key {
     companion_key(key, "waiters")
 }
 
-/// Returns the keys that the queue's scripts declare after the lock's. The slot is computed once for all.
-///
-/// The last key is never written, so a cluster refuses the scripts while the slot moves. A script whose keys all exist would
-/// start then, and abort halfway at a key that it has just emptied.
-pub(crate) fn script_keys(key: &Key) -> [Key; 4] {
-    let tag = slot_tag(key);
-    ["queue", "waiters", "fence", "absent"].map(|name| tagged_key(tag, key, name))
-}
-
 /// Returns the key by which an update that keeps losing asks other writers of the value to wait.
 #[must_use]
 pub fn claim_key(key: &Key) -> Key {
@@ -70,13 +61,13 @@ pub fn is_companion_key(key: &[u8]) -> bool {
 /// The lock's key in braces would not always be in that slot, for example for `a}b`. Its tag is instead a number that
 /// hashes to the slot. The first call computes the numbers of all slots.
 fn companion_key(key: &Key, name: &str) -> Key {
-    tagged_key(slot_tag(key), key, name)
+    let mut digits = itoa::Buffer::new();
+    Key::internal(companion_parts(digits.format(slot_tag(key)), key, name).concat())
 }
 
-fn tagged_key(tag: u32, key: &Key, name: &str) -> Key {
-    let mut digits = itoa::Buffer::new();
-    let tag = digits.format(tag).as_bytes();
-    Key::internal([b"{", tag, b"}:tairlock:", name.as_bytes(), b":", key.as_bytes()].concat())
+/// Returns the parts of a further key of a lock, whose [`slot_tag`] is `tag`.
+pub(crate) fn companion_parts<'a>(tag: &'a str, key: &'a Key, name: &'a str) -> [&'a [u8]; 6] {
+    [b"{", tag.as_bytes(), b"}:tairlock:", name.as_bytes(), b":", key.as_bytes()]
 }
 
 /// Returns the number whose decimal digits, as a hash tag, lead to the slot of `key`.
@@ -107,11 +98,7 @@ fn hash_tags() -> Vec<u32> {
 
 /// CRC-16/XMODEM, the hash function of clusters.
 fn crc16(bytes: &[u8]) -> u16 {
-    bytes.iter().fold(0, |crc, byte| {
-        (0..8).fold(crc ^ u16::from(*byte) << 8, |crc, _| {
-            if crc & 0x8000 == 0 { crc << 1 } else { crc << 1 ^ 0x1021 }
-        })
-    })
+    crc16::State::<crc16::XMODEM>::calculate(bytes)
 }
 
 #[cfg(test)]

@@ -247,8 +247,7 @@ impl Store {
             if let Some(fence) = fence {
                 self.put_fence(key, &entry.token, entry.ttl, fence, now);
             }
-            let behind = self.waiters(key, now).map_or(0, |waiters| waiters.len());
-            if self.publish(&entry, QueueEvent::HandedOver { fence, behind }) {
+            if self.publish(&entry, QueueEvent::HandedOver { fence }) {
                 self.put_permits(key, kind, (&entry.token, count), entry.ttl, now);
                 is_handed_over = true;
             }

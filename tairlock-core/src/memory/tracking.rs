@@ -21,7 +21,7 @@ pub(super) struct Tracking {
 
 impl Tracking {
     pub(super) fn changed(&mut self, key: &Key) {
-        let listeners = self.tracked.remove(key).unwrap_or_default();
+        let Some(listeners) = self.tracked.remove(key) else { return };
         self.pending.extend(listeners.into_iter().map(|listener| (listener, key.clone())));
     }
 

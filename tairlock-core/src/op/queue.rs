@@ -94,8 +94,9 @@ impl WaiterId {
 
     /// Returns the ID as 40 hexadecimal digits in lower case.
     #[must_use]
-    pub fn to_hex(self) -> String {
-        self.0.iter().map(|byte| format!("{byte:02x}")).collect()
+    pub fn to_hex(self) -> [u8; 40] {
+        let digit = |at: usize| self.0[at / 2] >> (4 - at % 2 * 4) & 0xf;
+        std::array::from_fn(|at| b"0123456789abcdef"[usize::from(digit(at))])
     }
 
     /// Parses 40 hexadecimal digits in lower case.
@@ -130,8 +131,6 @@ pub enum QueueEvent {
     HandedOver {
         /// The fence; `None` if none was requested, or if it could not be issued.
         fence: Option<u64>,
-        /// The number of waiters behind it.
-        behind: u64,
     },
     /// The waiter is the first in the queue, and must enter again: the lock is free, its holder's time changed, or
     /// the waiter ahead has left.
@@ -175,7 +174,7 @@ mod tests {
         // `redis.sha1hex('abc')`.
         let hex = b"a9993e364706816aba3e25717850c26c9cd0d89d";
         let id = WaiterId::new(&Token::from_bytes("abc"));
-        assert_eq!((WaiterId::parse(hex), id.to_hex().as_bytes()), (Some(id), hex.as_slice()));
+        assert_eq!((WaiterId::parse(hex), id.to_hex()), (Some(id), *hex));
         assert_eq!(WaiterId::parse(b"abc"), None);
         assert!(!format!("{:?}", WaiterId::new(&Token::from_bytes("abc"))).contains("3e36470681"));
     }

@@ -9,7 +9,9 @@ mod url;
 pub use endpoints::{
     address_of, cluster, master_name, sentinel_master, sentinels, validate_seeds, with_address,
 };
-use redis::{Cmd, ErrorKind, Pipeline, ProtocolVersion, PushKind, RedisError, ServerError, Value};
+use redis::{
+    Cmd, ErrorKind, Pipeline, ProtocolVersion, PushKind, RedisError, RedisWrite, ServerError, Value,
+};
 pub use refusal::{login_refusal, refusal};
 pub use subscriber::{InvalidationSubscriber, Subscribed};
 pub use url::open;
@@ -32,11 +34,12 @@ pub fn pipeline(batch: &Batch) -> Pipeline {
     pipeline
 }
 
-fn command(command: &Command) -> Cmd {
-    let size = command.args().map(<[u8]>::len).sum();
-    let mut cmd = Cmd::with_capacity(command.args().len(), size);
+/// Converts one command.
+#[must_use]
+pub fn command(command: &Command) -> Cmd {
+    let mut cmd = Cmd::with_capacity(command.args().len(), command.size());
     for arg in command.args() {
-        cmd.arg(arg);
+        cmd.write_arg(arg);
     }
     cmd
 }

@@ -4,7 +4,7 @@ use std::{any::Any, time::Duration};
 
 use super::{
     labels,
-    metrics::{GaugeGuard, MetricName},
+    metrics::{self, GaugeGuard, MetricName},
     stopwatch::Stopwatch,
     trace::{SpanGuard, Trace},
 };
@@ -21,7 +21,8 @@ use crate::{
 #[derive(Debug)]
 pub struct LeaseTelemetry {
     name: MetricName,
-    held: Stopwatch,
+    /// `None` without metrics, which alone need it.
+    held: Option<Stopwatch>,
     /// `None` after the end of the lease was recorded.
     span: Mutex<Option<Span>>,
 }
@@ -39,7 +40,7 @@ impl LeaseTelemetry {
         let name = MetricName::new(options.name);
         let trace = Trace::hold(name.text(), &grant.key, &grant.facts.token, grant.facts.fence);
         let span = Mutex::new(Some(Span { trace, level: name.held() }));
-        Self { name, held: Stopwatch::start(clock), span }
+        Self { name, held: metrics::IS_ENABLED.then(|| Stopwatch::start(clock)), span }
     }
 
     /// Enters the span on this thread.
@@ -80,8 +81,9 @@ impl LeaseObserver for LeaseTelemetry {
     }
 
     fn on_releasing(&self) {
+        let Some(held) = &self.held else { return };
         let _level = self.lock().as_mut().map(|span| std::mem::take(&mut span.level));
-        self.name.let_go(self.held.elapsed());
+        self.name.let_go(held.elapsed());
     }
 
     fn on_released(&self, key: &Key, outcome: Option<ReleaseOutcome>) {
@@ -98,7 +100,7 @@ impl LeaseObserver for LeaseTelemetry {
     fn on_lost(&self, key: &Key, reason: LossReason) {
         let span = self.lock().take();
         let Some(trace) = span.map(|span| span.trace) else { return };
-        self.record_loss(&trace, key, reason, Some(self.held.elapsed()));
+        self.record_loss(&trace, key, reason, self.held.as_ref().map(Stopwatch::elapsed));
         trace.outcome(labels::LOST);
     }
 

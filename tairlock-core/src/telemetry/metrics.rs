@@ -21,6 +21,8 @@ use metrics::{
 use super::labels;
 use crate::{LossReason, sync::lock_ignoring_poison};
 
+pub(super) const IS_ENABLED: bool = true;
+
 const ACQUIRES: &str = "tairlock_acquires_total";
 const WAIT: &str = "tairlock_wait_seconds";
 const WAITERS: &str = "tairlock_waiters";

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use super::labels;
 
+pub(super) const IS_ENABLED: bool = false;
+
 /// Does nothing: the feature `metrics` is disabled.
 pub const fn describe() {}
 

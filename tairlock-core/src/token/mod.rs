@@ -49,7 +49,12 @@ impl Token {
         let Some(label) = &label.0 else { return Self::from_bytes(unique) };
         let mut digits = itoa::Buffer::new();
         let ms = digits.format(clock.unix_micros() / 1_000);
-        Self::from_bytes([label.as_bytes(), b"@", ms.as_bytes(), b"/", &unique].concat())
+        let (mut bytes, mut len) = ([0; Self::MAX_LEN], 0);
+        for part in [label.as_bytes(), b"@", ms.as_bytes(), b"/", &unique] {
+            bytes[len..][..part.len()].copy_from_slice(part);
+            len += part.len();
+        }
+        Self::from_bytes(&bytes[..len])
     }
 
     /// Returns the `n`-th further token of the same acquisition.
@@ -81,10 +86,6 @@ impl Token {
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
-    }
-
-    pub(crate) fn to_arc(&self) -> Arc<[u8]> {
-        Arc::clone(&self.bytes)
     }
 
     /// Returns the token's label; `None` if the token was generated without one.

@@ -119,8 +119,9 @@ impl WaitQueue {
     }
 
     fn join_as(self: &Arc<Self>, key: &Key, has_permits: bool) -> Ticket {
-        let sequence = self.next.fetch_add(1, Ordering::Relaxed);
         let mut queues = self.lock();
+        // Under the lock, so that no waiter comes to stand ahead of a head.
+        let sequence = self.next.fetch_add(1, Ordering::Relaxed);
         let queue = queues.entry(key.clone()).or_default();
         let waiter = Arc::new(Waiter::new(queue.responses, has_permits));
         queue.waiters.insert(sequence, Arc::clone(&waiter));
@@ -231,8 +232,8 @@ impl Ticket {
         self.0.is_head_of_queue()
     }
 
-    /// Returns a listener for the ticket's notifications. The caller must listen before it polls the machine, and before
-    /// it calls [`Ticket::is_head`] or [`Ticket::take_event`].
+    /// Returns a listener for the ticket's notifications. The first one also reports those since the ticket was made. The caller
+    /// must listen again before it calls [`Ticket::take_event`].
     #[must_use]
     pub fn listen(&self) -> EventListener {
         self.0.waiter.listen()
@@ -292,7 +293,9 @@ impl TicketView {
     }
 
     fn is_head_of_queue(&self) -> bool {
-        self.queue.lock().get(&self.key).is_some_and(|queue| queue.is_head(self.sequence))
+        // A head stays one.
+        self.waiter.is_head()
+            || self.queue.lock().get(&self.key).is_some_and(|queue| queue.is_head(self.sequence))
     }
 
     /// Returns whether the client can use the server's queue for this key: it receives the messages, and was not refused.

@@ -127,7 +127,7 @@ fn server_event_reaches_the_waiter_that_it_names() {
     let id = |name: &str| WaiterId::new(&Token::from_bytes(name));
     let deliver =
         |name, event| queue.deliver(&QueueMessage { key: key.clone(), waiter: id(name), event });
-    let handed_over = QueueEvent::HandedOver { fence: None, behind: 0 };
+    let handed_over = QueueEvent::HandedOver { fence: None };
     assert!(!deliver("a", handed_over), "a waiter that this client does not know");
 
     waiter.view().set_waiter_id(id("a"));

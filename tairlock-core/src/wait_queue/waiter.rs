@@ -38,6 +38,10 @@ struct ServerPlace {
 #[derive(Debug)]
 pub(super) struct Waiter {
     event: Event,
+    /// Whether the waiter has listened. Most never wait, and need no listener.
+    has_listened: AtomicBool,
+    /// Whether the waiter was ever woken.
+    was_woken: AtomicBool,
     /// Whether the waiter was notified since the last call of [`Waiter::take_notification`].
     is_notified: AtomicBool,
     /// The time by which the waiter acts, in nanoseconds of the lease clock.
@@ -61,6 +65,8 @@ impl Waiter {
     pub(super) fn new(responses_at_join: u64, has_permits: bool) -> Self {
         Self {
             event: Event::new(),
+            has_listened: AtomicBool::new(false),
+            was_woken: AtomicBool::new(false),
             is_notified: AtomicBool::new(false),
             due: AtomicU64::new(u64::MAX),
             waits_since: AtomicU64::new(u64::MAX),
@@ -75,12 +81,22 @@ impl Waiter {
     }
 
     pub(super) fn listen(&self) -> EventListener {
-        self.event.listen()
+        let listener = self.event.listen();
+        if !self.has_listened.swap(true, Ordering::SeqCst) && self.was_woken.load(Ordering::SeqCst)
+        {
+            self.event.notify(1);
+        }
+        listener
+    }
+
+    fn wake(&self) {
+        self.was_woken.store(true, Ordering::SeqCst);
+        self.event.notify(1);
     }
 
     pub(super) fn notify(&self) {
         self.is_notified.store(true, Ordering::Release);
-        self.event.notify(1);
+        self.wake();
     }
 
     pub(super) fn take_notification(&self) -> bool {
@@ -101,7 +117,7 @@ impl Waiter {
             place.pending = Some(event);
         }
         drop(place);
-        self.event.notify(1);
+        self.wake();
         true
     }
 
@@ -112,7 +128,7 @@ impl Waiter {
         };
         if event.is_some() && self.is_notified.load(Ordering::Acquire) {
             // The caller takes one notification per wake-up.
-            self.event.notify(1);
+            self.wake();
         }
         event
     }
@@ -166,6 +182,10 @@ impl Waiter {
     /// Records that the waiter knows that it is a head of its queue. Returns whether that is new.
     pub(super) fn become_head(&self) -> bool {
         !self.is_head.swap(true, Ordering::Relaxed)
+    }
+
+    pub(super) fn is_head(&self) -> bool {
+        self.is_head.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_done(&self) -> bool {

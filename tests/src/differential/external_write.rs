@@ -1,6 +1,6 @@
 //! Writes of other programs to the keys, as commands for the server and as calls for the store.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use proptest::{prelude::*, sample::select};
 use tairlock::{Key, Token};
@@ -106,7 +106,7 @@ impl ExternalWrite {
     /// Returns the commands. The server replies to each, without an error.
     pub(super) fn commands(&self, has_tairstring: bool) -> Vec<Command> {
         match self {
-            Self::Put(key, text) => vec![on("SET", key).arg(Arc::<[u8]>::from(text.as_bytes()))],
+            Self::Put(key, text) => vec![on("SET", key).arg(text.as_bytes())],
             Self::PutOther(key, other) => {
                 vec![on("DEL", key), other.commands(key, has_tairstring)]
             }
@@ -131,7 +131,7 @@ impl ForeignType {
 
 /// `name key …`
 pub(super) fn on(name: &'static str, key: &Key) -> Command {
-    Command::new(name).arg(Arc::<[u8]>::from(key.as_bytes()))
+    Command::new(name).arg(key.as_bytes())
 }
 
 /// Returns the command that moves the ends of the leases of a lock with permits, as if the time had passed.
@@ -150,7 +150,7 @@ pub(super) fn age_permits(key: &Key, by: Duration) -> Command {
         return 1";
     let micros = u64::try_from(by.as_micros()).expect("a time to live");
     let command = Command::new("EVAL").arg(script).arg(1_u64);
-    command.arg(Arc::<[u8]>::from(key.as_bytes())).arg(micros)
+    command.arg(key.as_bytes()).arg(micros)
 }
 
 /// Returns the command that sets the time to live of a key.

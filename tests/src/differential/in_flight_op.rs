@@ -41,11 +41,7 @@ impl<'a> InFlightOp<'a> {
         }
         if self.rounds == 0 && self.op_step.scripts_flushed {
             before.push(Command::new("SCRIPT").arg("FLUSH"));
-            let load = |source: &Vec<u8>| {
-                Command::new("SCRIPT")
-                    .arg("LOAD")
-                    .arg(std::sync::Arc::<[u8]>::from(source.as_slice()))
-            };
+            let load = |source: &Vec<u8>| Command::new("SCRIPT").arg("LOAD").arg(source.as_slice());
             after.extend(scripts.iter().map(load));
         }
         before.extend(set(self.op_step.condition, 1));

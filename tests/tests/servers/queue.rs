@@ -288,9 +288,7 @@ fn is_same(spec: &Result<Response, BackendError>, answer: &Result<Response, Back
 /// The message with a fence that does not depend on a clock.
 fn without_fence(message: QueueMessage) -> QueueMessage {
     let event = match message.event {
-        QueueEvent::HandedOver { fence, behind } => {
-            QueueEvent::HandedOver { fence: fence.map(|_| 1), behind }
-        }
+        QueueEvent::HandedOver { fence } => QueueEvent::HandedOver { fence: fence.map(|_| 1) },
         event => event,
     };
     QueueMessage { event, ..message }

@@ -51,9 +51,10 @@ fn tree(arguments: &str) -> Vec<String> {
 }
 
 /// The dependencies of the core without features: pure, or a request for the time or for randomness.
-const PURE: [&str; 26] = [
+const PURE: [&str; 27] = [
     "bitflags",
     "cfg-if",
+    "crc16",
     "event-listener",
     "foldhash",
     "forkguard",

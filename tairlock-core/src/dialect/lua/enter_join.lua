@@ -1,5 +1,5 @@
 if held ~= own and not is_unused then
-  local is_new, refused = join(rank)
+  local is_new, refused = join(rank, call('TIME'))
   if refused then return refused end
   if held then
     -- A new entry is the last.

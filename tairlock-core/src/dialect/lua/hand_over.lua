@@ -17,7 +17,7 @@ local function hand_over(has_gaps)
     if token == own then return own end
     local ttl, kept = string.match(record, '0*(%d+) 0*(%d+)', 76)
     local fence = kept ~= '0' and issue_fence(last_fence, token, false, kept) or '0'
-    local received = publish(record, 'granted ' .. fence .. ' ' .. call('ZCARD', queue))
+    local received = publish(record, 'granted ' .. fence)
     if received then
       -- The message comes before the key: a waiter that tracks the key needs no invalidation then.
       call('SET', lock, token, 'PX', ttl)

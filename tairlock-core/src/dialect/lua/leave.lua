@@ -1,7 +1,7 @@
 -- The usual cases come first, before any function is defined.
 local call, pcall = redis.call, redis.pcall
 local lock, queue, waiters, last_fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
-local own, rest, kind = ARGV[1], ARGV[2], ARGV[3]
+local own, rest, kind = ARGV[1], ARGV[2] or '0', ARGV[3]
 local enters, now, channel_at = false, nil, 98
 
 local held = call('GET', lock)
@@ -24,7 +24,7 @@ if held == own and rest == '0' then
       call('ZREM', queue, token, own)
       if not since then call('HSET', waiters, 'since', string.format('%d', now)) end
       call('HDEL', waiters, token, own)
-      local received = pcall(command, channel, 'granted 0 ' .. call('ZCARD', queue) .. ' ' .. id .. ' ' .. lock)
+      local received = pcall(command, channel, 'granted 0 ' .. id .. ' ' .. lock)
       if type(received) == 'number' and received > 0 then
         call('SET', lock, token, 'PX', ttl)
         return 2

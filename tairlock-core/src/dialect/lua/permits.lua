@@ -83,7 +83,7 @@ local function hand_over()
         if not refused then grant(token, count, ttl) end
       else
         -- Without a fence, the waiter requests it, and receives the error.
-        local received = publish(record, 'granted ' .. (fence or '0') .. ' ' .. call('ZCARD', queue))
+        local received = publish(record, 'granted ' .. (fence or '0'))
         if received == nil then break end
         if received then
           grant(token, count, ttl)

@@ -52,7 +52,7 @@ elseif used + count <= tonumber(capacity) and (is_unused or mode == 'try' and (f
 end
 if mode == 'try' then return {'busy'} end
 
-local _, refused = join(rank)
+local _, refused = join(rank, call('TIME'))
 if refused then return refused end
 local is_handed_over, reply = hand_over()
 if is_handed_over or reply and reply[1] == 'granted' then save() end

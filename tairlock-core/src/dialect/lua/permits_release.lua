@@ -3,8 +3,8 @@ if kind == 'id' then
   for _, token in ipairs(call('HKEYS', lock)) do
     if redis.sha1hex(token) == own then own = token end
   end
+  values = pcall('HMGET', lock, 'state', own)
 end
-local values = pcall('HMGET', lock, 'state', own)
 -- A holder stands in no queue.
 if not values[2] then remove(own) end
 if values.err then

@@ -184,8 +184,7 @@ impl Store {
             if let Some(fence) = fence {
                 self.put_fence(key, &entry.token, entry.ttl, fence, now);
             }
-            let behind = self.waiters(key, now).map_or(0, |waiters| waiters.len());
-            if self.publish(&entry, QueueEvent::HandedOver { fence, behind }) {
+            if self.publish(&entry, QueueEvent::HandedOver { fence }) {
                 return Some(entry.token);
             }
             self.delete(key, now);

@@ -77,9 +77,7 @@ fn position(response: Response) -> u64 {
     }
 }
 
-const fn handed_over(behind: u64) -> QueueEvent {
-    QueueEvent::HandedOver { fence: None, behind }
-}
+const HANDED_OVER: QueueEvent = QueueEvent::HandedOver { fence: None };
 
 #[test]
 fn waiters_are_served_in_order_of_arrival() {
@@ -87,10 +85,10 @@ fn waiters_are_served_in_order_of_arrival() {
     assert_eq!(server.enter("a", 0), Response::Granted);
     assert_eq!((position(server.enter("b", 1)), position(server.enter("c", 2))), (0, 1));
     assert_eq!(server.leave("a", 3), Response::HandedOver);
-    assert_eq!(server.messages(&["b", "c"]), [("b", handed_over(1))]);
+    assert_eq!(server.messages(&["b", "c"]), [("b", HANDED_OVER)]);
     assert_eq!(server.0.expires(&key(), at(3)), Some(at(3 + TTL)), "the waiter's own TTL");
     assert_eq!(server.leave("b", 4), Response::HandedOver);
-    assert_eq!(server.messages(&["c"]), [("c", handed_over(0))]);
+    assert_eq!(server.messages(&["c"]), [("c", HANDED_OVER)]);
     assert_eq!(server.leave("c", 5), Response::Released);
     assert!(server.0.is_empty(at(5)), "nothing is left behind");
 }
@@ -134,7 +132,7 @@ fn dead_waiters_are_skipped() {
     server.enter("c", 2_900);
     assert_eq!(server.leave("a", 3_001), Response::HandedOver);
     assert_eq!(server.holder(3_001).as_deref(), Some("c"));
-    assert_eq!(server.messages(&["c"]), [("c", handed_over(0))]);
+    assert_eq!(server.messages(&["c"]), [("c", HANDED_OVER)]);
     // A token is enqueued once. The silent waiter needs another one.
     let refresh = QueueEntry { is_refresh: true, ..entry("silent") };
     assert_eq!(server.0.apply(&Op::Enter(refresh), at(3_002)), Ok(Response::NotQueued));
@@ -161,7 +159,7 @@ fn refresh_repairs_a_queue_whose_holder_died() {
         server.enter("c", refresh * 1_000 - refresh.min(1));
     }
     assert_eq!(position(server.enter("c", TTL)), 0, "the lock went to the waiter ahead");
-    assert_eq!(server.messages(&["b"]), [("b", handed_over(1))]);
+    assert_eq!(server.messages(&["b"]), [("b", HANDED_OVER)]);
     assert_eq!(server.enter("b", TTL), Response::AlreadyHeld);
 }
 
@@ -180,7 +178,7 @@ fn cancelled_waiter_leaves_and_the_next_one_is_notified() {
     server.enter("e", 1);
     server.0.delete(&key(), at(2));
     assert_eq!(server.leave("d", 2), Response::KeyMissing);
-    assert_eq!(server.messages(&["e"]), [("e", handed_over(0))]);
+    assert_eq!(server.messages(&["e"]), [("e", HANDED_OVER)]);
 }
 
 /// The client refreshes no token that has left, so the server skips the entry soon.
@@ -219,7 +217,7 @@ fn fence_is_issued_with_the_handover() {
     server.0.apply(&fenced("c"), at(4)).unwrap();
     server.0.put_foreign(fence_key(&key()));
     assert_eq!(server.leave("b", 5), Response::HandedOver);
-    assert_eq!(server.messages(&["c"]), [("c", handed_over(0))]);
+    assert_eq!(server.messages(&["c"]), [("c", HANDED_OVER)]);
     let error = server.0.apply(&fenced("c"), at(6)).unwrap_err();
     assert_eq!(error.kind(), BackendErrorKind::Config);
 }
@@ -294,7 +292,7 @@ fn one_release_removes_all_dead_waiters() {
     }
     server.enter("b", 3_001);
     assert_eq!(server.leave("a", 3_002), Response::HandedOver);
-    assert_eq!(server.messages(&["b"]), [("b", handed_over(0))]);
+    assert_eq!(server.messages(&["b"]), [("b", HANDED_OVER)]);
 }
 
 #[test]
@@ -311,7 +309,7 @@ fn shared_store_delivers_messages_until_the_subscription_ends() {
     }
     let leave = |name| Op::Leave { key: key(), token: Token::from_bytes(name), retain: None };
     assert_eq!(store.apply(&leave("a")), Ok(Response::HandedOver));
-    assert_eq!(*received.lock().unwrap(), [handed_over(1)]);
+    assert_eq!(*received.lock().unwrap(), [HANDED_OVER]);
     drop(subscription);
     assert_eq!(store.apply(&leave("b")), Ok(Response::Released), "nobody listens");
 }

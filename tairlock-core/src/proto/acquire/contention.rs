@@ -104,7 +104,12 @@ impl ContentionTracker {
     fn change(&self, key: &Key, now: Timestamp, change: impl FnOnce(&mut Contention)) {
         let mut estimates = self.lock();
         let Estimates { by_key, full_until } = &mut *estimates;
-        if by_key.len() >= MAX_KEYS && !by_key.contains_key(key) {
+        if let Some(contention) = by_key.get_mut(key) {
+            change(contention);
+            contention.touched = now;
+            return;
+        }
+        if by_key.len() >= MAX_KEYS {
             // A client that releases many locks at once must not search all estimates for each.
             if now < *full_until {
                 return;
@@ -116,9 +121,9 @@ impl ContentionTracker {
                 return;
             }
         }
-        let contention = by_key.entry(key.clone()).or_default();
-        change(contention);
-        contention.touched = now;
+        let mut contention = Contention::default();
+        change(&mut contention);
+        by_key.insert(key.clone(), Contention { touched: now, ..contention });
     }
 
     fn lock(&self) -> MutexGuard<'_, Estimates> {

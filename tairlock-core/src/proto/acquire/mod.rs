@@ -12,7 +12,10 @@ mod transfer;
 mod turn;
 mod wait_strategy;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use super::{Channel, Event, GrantFacts, RequestId, StateMachine, Step};
 use crate::{
@@ -65,7 +68,8 @@ pub struct Acquire {
     has_waited: bool,
     /// The entry in the server's queue; `None` if the client listens on no channel.
     server_queue: Option<ServerQueue>,
-    tracker: Arc<ContentionTracker>,
+    /// The client's tracker, or else one of its own.
+    tracker: OnceLock<Arc<ContentionTracker>>,
     contention: Contention,
     next_id: u64,
     state: State,
@@ -122,7 +126,7 @@ impl Acquire {
             waiting: WaitStrategy::new(seed),
             has_waited: false,
             server_queue: None,
-            tracker: Arc::default(),
+            tracker: OnceLock::new(),
             contention: Contention::default(),
             next_id: 0,
             state: State::New,
@@ -138,8 +142,12 @@ impl Acquire {
     /// Sets the client's contention tracker, by which the client yields to others after its own release.
     #[must_use]
     pub fn with_contention(mut self, tracker: Arc<ContentionTracker>) -> Self {
-        self.tracker = tracker;
+        self.tracker = tracker.into();
         self
+    }
+
+    fn tracker(&self) -> &ContentionTracker {
+        self.tracker.get_or_init(Arc::default)
     }
 
     /// Starts the acquisition: this waiter is a head of the local queue.
@@ -147,7 +155,7 @@ impl Acquire {
         if self.take_transfer(now) {
             return;
         }
-        self.contention = self.tracker.get(&self.key);
+        self.contention = self.tracker().get(&self.key);
         self.join_if_contended(now);
         let may_race = self.deadline.is_some() && self.token.permits().is_none();
         let first = if may_race && !self.may_join_server_queue(now) {
@@ -254,7 +262,7 @@ impl Acquire {
                     return self.next_step(now);
                 }
                 let deadline = self.deadline.unwrap_or(now);
-                match self.waiting.poll(now, &self.tracker) {
+                match self.waiting.poll(now, self.tracker.get_or_init(Arc::default)) {
                     WaitAction::Wait(until) if now < deadline => Step::Wait(until.min(deadline)),
                     WaitAction::QueryTtl if now < deadline => {
                         let id = self.id();

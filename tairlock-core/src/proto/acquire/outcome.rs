@@ -44,7 +44,8 @@ impl AcquireOutcome {
     /// # Errors
     /// [`Error::Busy`], [`Error::TimedOut`], [`Error::NotReplicated`], [`Error::Backend`], [`Error::Closed`].
     pub fn into_grant(self, request: &LockOptions) -> Result<Grant, Error> {
-        let LockOptions { key, ttl, renew, hold, confirm, .. } = request.clone();
+        let LockOptions { ttl, renew, hold, confirm, .. } = *request;
+        let key = request.key.clone();
         match self {
             Self::Granted(facts) => Ok(Grant { key, ttl, renew, hold, confirm, facts }),
             Self::Closed => Err(Error::Closed),

@@ -140,7 +140,7 @@ impl Acquire {
             }
             _ => self.out_of_time(now),
         }
-        self.tracker.update(&self.key, self.contention, now);
+        self.tracker().update(&self.key, self.contention, now);
     }
 
     /// Ends the acquisition with a lease from `sent` on, unless it has ended already.
@@ -161,7 +161,7 @@ impl Acquire {
         let is_contended = self.has_waited || self.was_contended(now);
         let is_refused = self.ticket.as_ref().is_some_and(|ticket| ticket.is_queue_refused(now));
         let hands_over = self.contention.looks_for_waiters(is_contended, now) && !is_refused;
-        self.tracker.update(&self.key, self.contention, now);
+        self.tracker().update(&self.key, self.contention, now);
         let valid_until = sent + self.ttl.validity();
         if now < valid_until {
             // An earlier acquire that arrives late finds this token stored, and changes nothing.

@@ -147,7 +147,7 @@ impl Acquire {
         self.has_waited = true;
         self.record_outcome(None);
         self.contention.record_contender(now);
-        self.tracker.update(&self.key, self.contention, now);
+        self.tracker().update(&self.key, self.contention, now);
         self.waiting.record_holder_ttl(holder_ttl, now);
         // The query also requests a new subscription, if the client has lost it.
         let is_subscribed = self.can_use_queue(now);
@@ -283,7 +283,7 @@ impl Acquire {
             // The request may end with a rollback, which would delete the grant of a second one beside it.
             (_, State::InFlight { .. }) if self.confirm.is_some() && !self.is_entering() => {}
             (_, State::RollbackDue | State::RollingBack { .. } | State::Finished(_)) => {}
-            (QueueEvent::HandedOver { fence, .. }, state) => {
+            (QueueEvent::HandedOver { fence }, state) => {
                 self.partial = self.has_min_hold && matches!(state, State::InFlight { .. });
                 self.fence = fence;
                 if self.confirm.is_none() && fence.is_some() == self.fenced {

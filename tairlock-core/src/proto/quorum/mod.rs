@@ -102,9 +102,11 @@ impl MemberIds {
     /// # Errors
     /// The index of the other member, if both are the same server.
     pub fn register(&mut self, node: usize, id: Option<&str>) -> Result<(), usize> {
+        if self.0[node].as_deref() == id {
+            return Ok(());
+        }
         if let Some(id) = id
             && let Some(other) = self.0.iter().position(|known| known.as_deref() == Some(id))
-            && other != node
         {
             return Err(other);
         }

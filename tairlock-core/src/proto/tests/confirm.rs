@@ -339,7 +339,7 @@ fn late_hand_over_starts_no_second_confirmation() {
     let Step::Send { id, op: Op::Confirmed(_), .. } = machine.poll(at(0)) else {
         panic!("a confirmation")
     };
-    let message = QueueEvent::HandedOver { fence: None, behind: 0 };
+    let message = QueueEvent::HandedOver { fence: None };
     machine.handle(Event::Queue(WaiterId::new(&token("me")), message), at(1));
     assert!(matches!(machine.poll(at(1)), Step::Wait(_)));
     let too_few = Response::NotReplicated { acked: 0, required: 1, may_remain: false };

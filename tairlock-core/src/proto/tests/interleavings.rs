@@ -140,7 +140,7 @@ fn hand_over_is_claimed_or_declined() {
         let ticket = queue.join(&key());
         ticket.view().set_waiter_id(waiter);
         let listener = thread::spawn(move || {
-            let event = QueueEvent::HandedOver { fence: None, behind: 0 };
+            let event = QueueEvent::HandedOver { fence: None };
             !queue.deliver(&QueueMessage { key: key(), waiter, event })
                 || queue.withdraw_hand_over(&key(), waiter)
         });

@@ -54,7 +54,7 @@ fn wait(
 }
 
 fn handed_over(name: &str) -> Event {
-    let event = QueueEvent::HandedOver { fence: None, behind: 0 };
+    let event = QueueEvent::HandedOver { fence: None };
     Event::Queue(WaiterId::new(&token(name)), event)
 }
 

@@ -119,7 +119,7 @@ fn late_message_about_a_transferred_lease_is_not_declined() {
     let waiter = WaiterId::new(of.holder.0.token());
     of.holders_place.set_waiter_id(waiter);
     assert!(of.drop_guard(at(5)));
-    let event = QueueEvent::HandedOver { fence: None, behind: 0 };
+    let event = QueueEvent::HandedOver { fence: None };
     assert!(of.queue.deliver(&QueueMessage { key: key(), waiter, event }));
 }
 
@@ -130,7 +130,7 @@ fn late_message_about_a_detached_lease_is_not_declined() {
     of.holders_place.set_waiter_id(waiter);
     drop(of.leases.manager.detach(&of.holder.0, of.holder.1, at(5)).unwrap());
     of.leases.manager.take_notices().deliver();
-    let event = QueueEvent::HandedOver { fence: None, behind: 0 };
+    let event = QueueEvent::HandedOver { fence: None };
     assert!(of.queue.deliver(&QueueMessage { key: key(), waiter, event }));
 }
 
@@ -161,7 +161,7 @@ fn cancelled_waiter_leaves_its_place_to_the_next_one() {
         let queue = Arc::<WaitQueue>::default();
         let [(ticket, first), (next_ticket, mut next)] = waiters(&queue);
         let (waiter, event) =
-            (WaiterId::new(&token("first")), QueueEvent::HandedOver { fence: None, behind: 0 });
+            (WaiterId::new(&token("first")), QueueEvent::HandedOver { fence: None });
         let message = QueueMessage { key: key(), waiter, event };
         if is_handed_over {
             assert!(queue.deliver(&message));
