@@ -22,7 +22,7 @@ impl CommandTransport<'_> {
     /// Runs `machine` until it is done.
     pub(crate) fn drive<M: StateMachine<Channel = ()>>(&self, machine: M) -> M::Output {
         let clock = &self.0.state.clock;
-        clock.begin().run(|| driver::drive(&Mutex::new(machine), self, self.listen(), clock))
+        clock.begin().run(|| driver::drive(&Mutex::new(machine), self, None, clock))
     }
 }
 

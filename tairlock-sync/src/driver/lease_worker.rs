@@ -161,8 +161,9 @@ impl LeaseWorker {
     fn run(&self) {
         loop {
             let notified = self.wake.listen();
-            let driving =
-                AssertUnwindSafe(|| driver::drive(&self.manager, self, notified, &self.clock));
+            let driving = AssertUnwindSafe(|| {
+                driver::drive(&self.manager, self, Some(notified), &self.clock)
+            });
             if catch_unwind(driving).is_err() {
                 lock_ignoring_poison(&self.manager).interrupt(self.clock.now());
                 log_worker_restart();

@@ -43,11 +43,12 @@ pub(crate) trait Transport<C> {
 
 /// Runs `machine` until it is done. Others may change the machine meanwhile, and then notify the transport's listener.
 ///
-/// `notified` was created before the machine, so that no notification is missed.
+/// `notified` was created before the machine, so that no notification is missed. `None` is for a transport whose first listener
+/// reports earlier notifications.
 pub(crate) fn drive<M, T>(
     machine: &Mutex<M>,
     transport: &T,
-    mut notified: EventListener,
+    mut notified: Option<EventListener>,
     clock: &Clock,
 ) -> M::Output
 where
@@ -65,10 +66,10 @@ where
             }
             Step::Wait(wakeup_at) => {
                 transport.on_idle();
-                clock.wait(notified, wakeup_at);
+                clock.wait(notified.unwrap_or_else(|| transport.listen()), wakeup_at);
                 // The new listener comes first, so that a notification after the check is not missed. The check is
                 // made after a wait that elapsed too, because a notification at that moment is not reported.
-                notified = transport.listen();
+                notified = Some(transport.listen());
                 transport.pending_event()
             }
         };
@@ -97,12 +98,12 @@ pub(crate) fn try_drive_sequential<M>(
 where
     M: StateMachine<Channel = ()>,
 {
+    let mut event = None;
     loop {
-        match machine.poll(clock.now()) {
+        match machine.advance(event.take(), clock.now()) {
             Step::Done(output) => return Some(output),
             Step::Send { id, op, timeout, .. } => {
-                let reply = send(&op, timeout)?;
-                machine.handle(Event::Reply(id, reply), clock.now());
+                event = Some(Event::Reply(id, send(&op, timeout)?));
             }
             Step::Wait(_) => unreachable!("the machine waits for replies only"),
         }

@@ -75,7 +75,8 @@ impl Iterator for LeaderObserver {
             lock_ignoring_poison(&self.machine).handle(event, self.inner.state.clock.now());
         }
         let clock = &self.inner.state.clock;
-        let state = clock.begin().run(|| driver::drive(&self.machine, self, notified, clock))?;
+        let state =
+            clock.begin().run(|| driver::drive(&self.machine, self, Some(notified), clock))?;
         let worker = &self.inner.lease_worker;
         Some(Leadership::new(self.observer.key(), state, |state| {
             worker.with_manager(|manager| manager.owns(&state.lock.token))

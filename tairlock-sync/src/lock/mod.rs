@@ -146,9 +146,7 @@ impl Lock {
         if let Some(held) = find_reentrant(inner.id(), options)? {
             return Ok(LockGuard::shared(Arc::clone(inner), held));
         }
-        let mut call = AcquireCall::new(inner, options);
-        let notified = call.listen();
-        call.finish(options, notified)
+        AcquireCall::new(inner, options).finish(options)
     }
 }
 
@@ -180,17 +178,13 @@ impl<'a> AcquireCall<'a> {
     }
 
     /// Waits for the lock, and returns its guard.
-    fn finish(
-        &mut self,
-        options: &LockOptions,
-        notified: EventListener,
-    ) -> Result<LockGuard, Error> {
+    fn finish(&mut self, options: &LockOptions) -> Result<LockGuard, Error> {
         guard::end_drop_streak();
         self.inner.lease_worker.ensure_running().map_err(|error| {
             let key = Some(self.key.clone());
             Error::Backend { key, operation: Operation::Acquire, error }
         })?;
-        let outcome = driver::drive(&self.machine, self, notified, &self.inner.state.clock);
+        let outcome = driver::drive(&self.machine, self, None, &self.inner.state.clock);
         let grant = outcome.into_grant(options)?;
         LockGuard::register(self.inner, options, grant, self.ticket.take())
     }

@@ -20,7 +20,7 @@ use tairlock_core::{
 use crate::{
     Error,
     client::inner::Inner,
-    driver::{self, Transport, commands::CommandTransport},
+    driver::{self, commands::CommandTransport},
 };
 
 /// Executes `op` on the value of `request`.
@@ -88,7 +88,7 @@ impl<'a> UpdateTransport<'a> {
     fn commit(&self, machine: Commit) {
         let machine = Mutex::new(machine);
         let clock = &self.commands.0.state.clock;
-        let progress = || driver::drive(&machine, &self.commands, self.commands.listen(), clock);
+        let progress = || driver::drive(&machine, &self.commands, None, clock);
         while progress() == CommitProgress::Yield {
             thread::yield_now();
         }

@@ -32,6 +32,10 @@ impl Backend for MemoryBackend {
         Box::pin(std::future::ready(Ok(connection)))
     }
 
+    fn respond_now(&self, op: &Op) -> Option<Result<Response, BackendError>> {
+        Some(self.0.apply(op))
+    }
+
     fn subscribe(
         &self,
         channel: PubSubChannel,

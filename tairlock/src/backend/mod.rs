@@ -50,6 +50,16 @@ pub(crate) trait Backend: Debug + Send + Sync {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<SharedConnection, BackendError>>;
 
+    /// Returns the connection of [`Backend::connection`], if it is open.
+    fn open_connection(&self, _role: ConnectionRole) -> Option<SharedConnection> {
+        None
+    }
+
+    /// Executes `op` if that takes no time and no connection, as in memory.
+    fn respond_now(&self, _op: &Op) -> Option<Result<Response, BackendError>> {
+        None
+    }
+
     /// Returns a connection that tracks keys: after the next change of a key that was queried on it, the server
     /// calls `on_invalidation`. It also receives the messages on the client's `channel`, if the deployment has queues.
     fn subscribe(
@@ -119,9 +129,24 @@ pub(crate) async fn execute(
     op: &Op,
     timeout: Duration,
 ) -> Result<Response, BackendError> {
-    let connecting = backend.connection(role, op.connect_timeout(timeout));
+    if let Some(response) = backend.respond_now(op) {
+        return response;
+    }
+    let connecting = connection(backend, role, op.connect_timeout(timeout));
     let (connection, remaining) = measured(connecting, timeout).await;
     connection?.execute(op, remaining).await
+}
+
+/// Returns a connection for `role`, as [`Backend::connection`] does. One that is open costs no allocation.
+pub(crate) async fn connection(
+    backend: &dyn Backend,
+    role: ConnectionRole,
+    timeout: Duration,
+) -> Result<SharedConnection, BackendError> {
+    match backend.open_connection(role) {
+        Some(connection) => Ok(connection),
+        None => backend.connection(role, timeout).await,
+    }
 }
 
 /// Waits for `future`, and returns what is then left of `timeout`. The clock is read only if it was not ready at once.

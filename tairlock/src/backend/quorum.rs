@@ -6,14 +6,13 @@ use std::{
     time::Duration,
 };
 
-use event_listener::{Event, EventListener};
 use futures_util::future::join_all;
 use tairlock_core::{
     doctor::Report,
     op::{Op, PubSubChannel, Response},
-    proto::{self, MemberIds, OnInvalidation, Quorum, QuorumRequest, UnackedReleases},
+    proto::{MemberIds, OnInvalidation, Quorum, QuorumRequest, UnackedReleases},
     sync::lock_ignoring_poison,
-    time::{self, Clock},
+    time::Clock,
 };
 
 use super::{Backend, Connection, ConnectionRole, SharedConnection};
@@ -55,7 +54,7 @@ impl Members {
         role: ConnectionRole,
         timeout: Duration,
     ) -> Result<SharedConnection, BackendError> {
-        let connection = self.all[index].backend.connection(role, timeout).await?;
+        let connection = super::connection(&*self.all[index].backend, role, timeout).await?;
         let registered = lock_ignoring_poison(&self.ids).register(index, connection.server_id());
         registered.map_err(|other| {
             let text = format!("it is the same server as {}", self.all[other].address);
@@ -177,8 +176,7 @@ impl Connection for QuorumConnection {
             let runtime = Runtime::try_current()?;
             let unacked = lock_ignoring_poison(&self.unacked).clone();
             let request = Mutex::new(QuorumRequest::new(op, self.members.quorum, timeout, unacked));
-            let (notified, clock) = (Event::new().listen(), Clock::system());
-            let output = driver::drive(&request, self, notified, (runtime, &clock)).await;
+            let output = driver::drive(&request, self, None, (runtime, &Clock::system())).await;
             *lock_ignoring_poison(&self.unacked) = lock_ignoring_poison(&request).unacked();
             output
         })
@@ -197,11 +195,10 @@ impl Transport<usize> for QuorumConnection {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Response, BackendError>> {
         Box::pin(async move {
-            let began = time::now();
             let response = async {
-                let connection = self.connection_for(member, &op, timeout).await?;
-                let remaining = timeout.saturating_sub(time::now().since(began));
-                connection.execute(&op, remaining).await
+                let connecting = self.connection_for(member, &op, timeout);
+                let (connection, remaining) = super::measured(connecting, timeout).await;
+                connection?.execute(&op, remaining).await
             };
             response.await.map_err(|error| {
                 if error.kind() == BackendErrorKind::Unreachable {
@@ -210,14 +207,6 @@ impl Transport<usize> for QuorumConnection {
                 error.with_address(&self.members.all[member].address)
             })
         })
-    }
-
-    fn listen(&self) -> EventListener {
-        Event::new().listen()
-    }
-
-    fn pending_event(&self) -> Option<proto::Event> {
-        None
     }
 }
 

@@ -2,10 +2,9 @@
 
 use std::{sync::Mutex, time::Duration};
 
-use event_listener::{Event as Notifier, EventListener};
 use tairlock_core::{
     op::{Op, Response},
-    proto::{Event, SingleRequest, StateMachine},
+    proto::{SingleRequest, StateMachine},
     time::{Clock, Timestamp},
 };
 
@@ -37,8 +36,8 @@ impl<'a> CommandTransport<'a> {
     {
         let machine = Mutex::new(machine);
         // On the heap: it is large, and every caller's future would hold room for it.
-        let (clock, notified) = (&self.inner.state.clock, self.listen());
-        let driving = driver::drive(&machine, self, notified, (self.runtime, clock));
+        let clock = &self.inner.state.clock;
+        let driving = driver::drive(&machine, self, None, (self.runtime, clock));
         Box::pin(Tracked::new(clock, driving)).await
     }
 }
@@ -55,12 +54,8 @@ impl Transport<()> for CommandTransport<'_> {
         })
     }
 
-    fn listen(&self) -> EventListener {
-        Notifier::new().listen()
-    }
-
-    fn pending_event(&self) -> Option<Event> {
-        None
+    fn respond_now(&self, (): &(), op: &Op) -> Option<Result<Response, BackendError>> {
+        self.inner.backend.respond_now(op)
     }
 }
 

@@ -20,7 +20,7 @@ use tairlock_core::{
     client::invalidations::no_listener,
     lease::expiry::Timers,
     op::{Op, Response},
-    proto::{self, LeaseChannel, LeaseManager},
+    proto::{LeaseChannel, LeaseManager},
     sync::lock_ignoring_poison,
     telemetry::{describe, log_worker_restart},
     time::Clock,
@@ -114,7 +114,7 @@ impl LeaseWorker {
     async fn run(&self) {
         if let Some(runtime) = Runtime::current() {
             loop {
-                let notified = self.wake.listen();
+                let notified = self.listen();
                 let driving = driver::drive(&self.manager, self, notified, (runtime, &self.clock));
                 if AssertUnwindSafe(driving).catch_unwind().await.is_err() {
                     lock_ignoring_poison(&self.manager).interrupt(self.clock.now());
@@ -179,12 +179,8 @@ impl Transport<LeaseChannel<SharedConnection>> for LeaseWorker {
         })
     }
 
-    fn listen(&self) -> EventListener {
-        self.wake.listen()
-    }
-
-    fn pending_event(&self) -> Option<proto::Event> {
-        None
+    fn listen(&self) -> Option<EventListener> {
+        Some(self.wake.listen())
     }
 
     fn on_idle(&self) {

@@ -14,7 +14,7 @@ use tairlock_core::{
     op::{Op, Response},
     proto::{Event, RequestId, StateMachine, Step},
     sync::lock_ignoring_poison,
-    time::Clock,
+    time::{Clock, Timestamp},
 };
 
 use crate::{
@@ -32,11 +32,20 @@ pub(crate) trait Transport<C>: Sync {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Response, BackendError>>;
 
-    /// Returns a listener for the notification that ends a wait early.
-    fn listen(&self) -> EventListener;
+    /// Returns the response to `op` if it takes no time, as in memory. Otherwise nothing is sent.
+    fn respond_now(&self, _channel: &C, _op: &Op) -> Option<Result<Response, BackendError>> {
+        None
+    }
+
+    /// Returns a listener for the notification that ends a wait early; `None` if the machine is never notified.
+    fn listen(&self) -> Option<EventListener> {
+        None
+    }
 
     /// Returns the event for the machine after a notification, if there is one.
-    fn pending_event(&self) -> Option<Event>;
+    fn pending_event(&self) -> Option<Event> {
+        None
+    }
 
     /// Called when the machine has nothing to do but wait.
     fn on_idle(&self) {}
@@ -51,11 +60,12 @@ enum Wakeup {
 
 /// Runs `machine` until it is done. Others may change the machine meanwhile, and then notify the transport's listener.
 ///
-/// `notified` was created before the machine, so that no notification is missed.
+/// `notified` was created before the machine, so that no notification is missed. `None` is for a transport whose first listener
+/// reports earlier notifications.
 pub(crate) async fn drive<M, T>(
     machine: &Mutex<M>,
     transport: &T,
-    mut notified: EventListener,
+    mut notified: Option<EventListener>,
     (runtime, clock): (Runtime, &Clock),
 ) -> M::Output
 where
@@ -63,13 +73,16 @@ where
     T: Transport<M::Channel>,
 {
     let mut requests = Requests::default();
-    let mut event = None;
+    let (mut event, mut now) = (None, clock.now());
     loop {
-        let step = lock_ignoring_poison(machine).advance(event.take(), clock.now());
+        let step = lock_ignoring_poison(machine).advance(event.take(), now);
         let wakeup_at = match step {
             Step::Done(output) => return output,
             Step::Send { id, channel, op, timeout } => {
-                requests.push(id, transport.send(channel, op, timeout));
+                match transport.respond_now(&channel, &op) {
+                    Some(reply) => (event, now) = (Some(Event::Reply(id, reply)), clock.now()),
+                    None => requests.push(id, transport.send(channel, op, timeout)),
+                }
                 continue;
             }
             Step::Wait(wakeup_at) => wakeup_at,
@@ -81,8 +94,14 @@ where
             if let Poll::Ready((id, reply)) = requests.poll_reply(cx) {
                 return Poll::Ready(Wakeup::Reply(id, reply));
             }
-            if Pin::new(&mut notified).poll(cx).is_ready() {
+            if notified.is_none() {
+                notified = transport.listen();
+            }
+            if notified.as_mut().is_some_and(|notified| Pin::new(notified).poll(cx).is_ready()) {
                 return Poll::Ready(Wakeup::Notified);
+            }
+            if wakeup_at == Timestamp::NEVER {
+                return Poll::Pending;
             }
             let sleep = sleep.get_or_insert_with(|| runtime.sleep_until_on(clock, wakeup_at));
             sleep.as_mut().poll(cx).map(|()| Wakeup::Elapsed)
@@ -96,6 +115,7 @@ where
             }
             Wakeup::Elapsed => None,
         };
+        now = clock.now();
     }
 }
 
@@ -106,12 +126,12 @@ where
     S: Fn(Op, Duration) -> F,
     F: Future<Output = Result<Response, BackendError>>,
 {
+    let mut event = None;
     loop {
-        match machine.poll(clock.now()) {
+        match machine.advance(event.take(), clock.now()) {
             Step::Done(output) => return output,
             Step::Send { id, op, timeout, .. } => {
-                let reply = send(op, timeout).await;
-                machine.handle(Event::Reply(id, reply), clock.now());
+                event = Some(Event::Reply(id, send(op, timeout).await));
             }
             Step::Wait(_) => unreachable!("the machine waits for replies only"),
         }

@@ -13,32 +13,47 @@ use crate::{BackendError, runtime::BoxFuture};
 
 type Reply = Result<Response, BackendError>;
 
+/// The largest number of requests that are polled directly: enough for a quorum.
+const MAX_DIRECT: usize = 8;
+
 /// The requests under way. Most machines send one at a time.
 ///
-/// A lone request is polled directly. [`FuturesUnordered`] wakes its task once more after the first poll of all of its futures, and tokio
+/// A few requests are polled directly. [`FuturesUnordered`] wakes its task once more after the first poll of all of its futures, and tokio
 /// then wakes another thread for it.
 #[derive(Default)]
 pub(super) struct Requests<'a> {
-    lone: Option<Request<'a>>,
+    /// The oldest request, which needs no allocation here.
+    first: Option<Request<'a>>,
+    next: Vec<Request<'a>>,
     /// `None` until it is needed, because even an empty set allocates.
     others: Option<FuturesUnordered<Request<'a>>>,
 }
 
 impl<'a> Requests<'a> {
+    /// Adds a request. Requests are first polled in this order.
     pub(super) fn push(&mut self, id: RequestId, reply: BoxFuture<'a, Reply>) {
         let request = Request { id, reply };
-        if self.lone.is_none() && self.others.as_ref().is_none_or(FuturesUnordered::is_empty) {
-            self.lone = Some(request);
-        } else {
+        let has_others = self.others.as_ref().is_some_and(|others| !others.is_empty());
+        if has_others || self.next.len() + 1 >= MAX_DIRECT {
             self.others.get_or_insert_default().push(request);
+        } else if self.first.is_none() && self.next.is_empty() {
+            self.first = Some(request);
+        } else {
+            self.next.push(request);
         }
     }
 
     /// Polls for the next reply. Without a request, there is none.
     pub(super) fn poll_reply(&mut self, cx: &mut Context<'_>) -> Poll<(RequestId, Reply)> {
-        if let Some(Poll::Ready(reply)) = self.lone.as_mut().map(|lone| lone.poll_unpin(cx)) {
-            self.lone = None;
+        if let Some(Poll::Ready(reply)) = self.first.as_mut().map(|first| first.poll_unpin(cx)) {
+            self.first = None;
             return Poll::Ready(reply);
+        }
+        for at in 0..self.next.len() {
+            if let Poll::Ready(reply) = self.next[at].poll_unpin(cx) {
+                self.next.remove(at);
+                return Poll::Ready(reply);
+            }
         }
         let Some(others) = &mut self.others else { return Poll::Pending };
         match ready!(others.poll_next_unpin(cx)) {

@@ -124,7 +124,7 @@ impl ObserveCall {
             lock_ignoring_poison(&self.machine).handle(event, self.inner.state.clock.now());
         }
         let clock = &self.inner.state.clock;
-        let driving = driver::drive(&self.machine, &self, notified, (runtime, clock));
+        let driving = driver::drive(&self.machine, &self, Some(notified), (runtime, clock));
         let state = Tracked::new(clock, driving).await?;
         let worker = &self.inner.lease_worker;
         let leadership = Leadership::new(self.observer.key(), state, |state| {
@@ -153,8 +153,8 @@ impl Transport<Channel> for ObserveCall {
         })
     }
 
-    fn listen(&self) -> EventListener {
-        self.observer.listen()
+    fn listen(&self) -> Option<EventListener> {
+        Some(self.observer.listen())
     }
 
     fn pending_event(&self) -> Option<proto::Event> {

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use event_listener::{Event, EventListener};
+use event_listener::EventListener;
 use tairlock_core::{
     client::invalidations::no_listener,
     lease::set::LockSet,
@@ -159,9 +159,7 @@ impl Lock {
         if let Some(held) = find_reentrant(inner.id(), options)? {
             return Ok(LockGuard::shared(Arc::clone(inner), held));
         }
-        let mut call = AcquireCall::new(inner, options);
-        let notified = call.listen();
-        call.finish(options, notified).await
+        AcquireCall::new(inner, options).finish(options).await
     }
 }
 
@@ -202,11 +200,7 @@ impl<'a> AcquireCall<'a> {
     }
 
     /// Waits for the lock, and returns its guard.
-    async fn finish(
-        &mut self,
-        options: &LockOptions,
-        notified: EventListener,
-    ) -> Result<LockGuard, Error> {
+    async fn finish(&mut self, options: &LockOptions) -> Result<LockGuard, Error> {
         let runtime = Runtime::try_current().and_then(|runtime| {
             self.inner.lease_worker.ensure_running()?;
             Ok(runtime)
@@ -216,7 +210,7 @@ impl<'a> AcquireCall<'a> {
             Error::Backend { key, operation: Operation::Acquire, error }
         })?;
         let clock = &self.inner.state.clock;
-        let outcome = driver::drive(&self.machine, self, notified, (runtime, clock)).await;
+        let outcome = driver::drive(&self.machine, self, None, (runtime, clock)).await;
         let grant = outcome.into_grant(options)?;
         LockGuard::register(self.inner, options, grant, self.ticket.take())
     }
@@ -251,7 +245,8 @@ impl<'a> AcquireCall<'a> {
         if let Some(connection) = stateful {
             return Ok(connection);
         }
-        let connection = self.inner.backend.connection(ConnectionRole::Commands, timeout).await?;
+        let connection =
+            backend::connection(&*self.inner.backend, ConnectionRole::Commands, timeout).await?;
         let mut used = lock_ignoring_poison(&self.connections);
         let is_other = used.last.as_ref().is_some_and(|last| !Arc::ptr_eq(last, &connection));
         // A stateful connection stands for any number of them.
@@ -286,8 +281,12 @@ impl Transport<Channel> for AcquireCall<'_> {
         })
     }
 
-    fn listen(&self) -> EventListener {
-        self.ticket.as_ref().map_or_else(|| Event::new().listen(), Ticket::listen)
+    fn respond_now(&self, channel: &Channel, op: &Op) -> Option<Result<Response, BackendError>> {
+        (*channel == Channel::Command).then(|| self.inner.backend.respond_now(op)).flatten()
+    }
+
+    fn listen(&self) -> Option<EventListener> {
+        self.ticket.as_ref().map(Ticket::listen)
     }
 
     fn pending_event(&self) -> Option<proto::Event> {

@@ -13,7 +13,7 @@ use tairlock_core::{
 };
 
 use super::{AcquireCall, Lock, guard::LockGuard};
-use crate::{Error, Leases, ReleaseOutcome, client::inner::Inner, driver::Transport};
+use crate::{Error, Leases, ReleaseOutcome, client::inner::Inner};
 
 /// Several locks that are acquired together: all or none, in the same order for every caller. See
 /// [`Client::lock_all`](crate::Client::lock_all).
@@ -128,11 +128,10 @@ async fn acquire_next(
     let (mut together, mut calls, mut begun) = (Together::default(), Vec::new(), Vec::new());
     for options in locks.iter().take_while(|options| !is_held_by_caller(client, options)) {
         let call = AcquireCall::new(client, options);
-        let notified = call.listen();
         let is_added = together.add(&mut lock_ignoring_poison(call.machine()), clock.now());
         if is_added || calls.is_empty() {
             calls.push(call);
-            begun.push((options, notified, AcquireTelemetry::begin(options, label, clock)));
+            begun.push((options, AcquireTelemetry::begin(options, label, clock)));
         }
         if !is_added {
             break;
@@ -146,8 +145,8 @@ async fn acquire_next(
     // The call holds no lock behind one that it waits for. Otherwise, two calls could wait for each other.
     calls.truncate(granted + 1);
     begun.truncate(granted + 1);
-    for (mut call, (options, notified, telemetry)) in calls.into_iter().zip(begun) {
-        let acquired = call.finish(options, notified).await;
+    for (mut call, (options, telemetry)) in calls.into_iter().zip(begun) {
+        let acquired = call.finish(options).await;
         telemetry.record(&acquired, LockGuard::is_shared);
         guards.push(acquired?);
     }

@@ -21,7 +21,7 @@ use tairlock_core::{
 use crate::{
     Error, Operation,
     client::inner::Inner,
-    driver::{self, Transport, commands::CommandTransport, tracked::Tracked},
+    driver::{self, commands::CommandTransport, tracked::Tracked},
     runtime::{self, BoxFuture, Runtime},
 };
 
@@ -146,7 +146,7 @@ async fn commit(inner: Arc<Inner>, machine: Commit) {
     let Ok(commands) = CommandTransport::try_new(&inner) else { return };
     let machine = Mutex::new(machine);
     let timers = (commands.runtime, &inner.state.clock);
-    let progress = || driver::drive(&machine, &commands, commands.listen(), timers);
+    let progress = || driver::drive(&machine, &commands, None, timers);
     while progress().await == CommitProgress::Yield {
         commands.runtime.yield_now().await;
     }

@@ -167,19 +167,19 @@ impl Connector {
         Ok(Report::of(self.address(), &facts.with_confirm(confirm)))
     }
 
-    /// Sends the first commands of `op`, after connecting if there is no connection.
+    /// Sends the first commands of `op`, after connecting if there is no connection. Returns their number.
     pub(super) fn start(
         &self,
         slot: &mut ConnectionSlot,
         op: &Op,
         timeout: Duration,
-    ) -> Result<(), BackendError> {
+    ) -> Result<usize, BackendError> {
         let deadline = Instant::now() + timeout;
         let open = self.open(slot, timeout, false)?;
         let remaining = deadline.saturating_duration_since(Instant::now());
         let OpenConnection { connection, capabilities, socket_timeout, .. } = open;
         let mut session = Session::new(connection, socket_timeout);
-        let sent = session.send_op(op, capabilities, false, remaining);
+        let sent = session.send_op(op, capabilities, remaining);
         if let Err(error) = &sent {
             self.record(error, open.last_used, open.opened_at);
             slot.close();
@@ -187,11 +187,12 @@ impl Connector {
         sent
     }
 
-    /// Reads the reply to [`Connector::start`].
+    /// Reads the replies to the `sent` commands of [`Connector::start`].
     pub(super) fn finish(
         &self,
         slot: &mut ConnectionSlot,
         op: &Op,
+        sent: usize,
         deadline: Instant,
     ) -> Result<Response, BackendError> {
         let Some(open) = &mut slot.0 else {
@@ -202,10 +203,7 @@ impl Connector {
         let mut session = Session::new(connection, socket_timeout);
         // A reply that has arrived counts, however long the replies of others took.
         let deadline = deadline.max(Instant::now() + MIN_READ_TIMEOUT);
-        let response = session
-            .set_deadline(deadline)
-            .and_then(|()| session.read_reply(op, capabilities, false, deadline));
-        match response {
+        match session.read_reply(op, capabilities, sent, deadline) {
             Ok(response) => {
                 open.last_used = Instant::now();
                 response
@@ -226,10 +224,11 @@ impl Connector {
         options: CallOptions,
         timeout: Duration,
     ) -> Result<Response, BackendError> {
-        let deadline = Instant::now() + timeout;
+        let connecting = (!self.is_open(slot)).then(Instant::now);
         let open = self.open(slot, op.connect_timeout(timeout), options.awaits_backoff)?;
-        let remaining = deadline.saturating_duration_since(Instant::now());
-        let idle = open.last_used.elapsed();
+        let now = Instant::now();
+        let remaining = connecting.map_or(timeout, |began| timeout.saturating_sub(now - began));
+        let idle = now - open.last_used;
         let OpenConnection { connection, capabilities, socket_timeout, .. } = &mut *open;
         let mut session = Session::new(connection, socket_timeout);
         if let Err(error) = session.check_idle(op, idle, remaining) {
@@ -331,22 +330,22 @@ impl Connector {
         timeout: Duration,
         awaits_backoff: bool,
     ) -> Result<&'a mut OpenConnection, BackendError> {
-        let usable = slot.0.take().filter(|open| !self.reconnect_epoch.is_stale(open.last_used));
-        let open = match usable {
+        slot.0.take_if(|open| self.reconnect_epoch.is_stale(open.last_used));
+        let open = match &mut slot.0 {
             Some(open) => open,
-            None => {
+            closed => {
                 let deadline = time::now() + timeout;
-                self.backoff.attempt(
+                closed.insert(self.backoff.attempt(
                     ConnectPurpose::Commands,
                     awaits_backoff.then_some(deadline),
                     || {
                         let client = self.resolve(deadline.since(time::now()))?;
                         self.connect(&client, deadline.since(time::now()).min(self.timeout))
                     },
-                )?
+                )?)
             }
         };
-        Ok(slot.0.insert(open))
+        Ok(open)
     }
 
     pub(super) fn address(&self) -> String {

@@ -210,13 +210,17 @@ struct PendingCall<'a, S: DerefMut<Target = ConnectionSlot>> {
     slot: S,
     connector: &'a Connector,
     op: Op,
+    /// The number of commands that were sent.
+    sent: usize,
     is_finished: bool,
 }
 
 impl<'a, S: DerefMut<Target = ConnectionSlot> + 'a> PendingCall<'a, S> {
     fn start(mut slot: S, connector: &'a Connector, op: Op, timeout: Duration) -> Started<'a> {
         match connector.start(&mut slot, &op, timeout) {
-            Ok(()) => Started::Pending(Box::new(Self { slot, connector, op, is_finished: false })),
+            Ok(sent) => {
+                Started::Pending(Box::new(Self { slot, connector, op, sent, is_finished: false }))
+            }
             Err(error) => Started::Done(Err(error)),
         }
     }
@@ -225,7 +229,7 @@ impl<'a, S: DerefMut<Target = ConnectionSlot> + 'a> PendingCall<'a, S> {
 impl<S: DerefMut<Target = ConnectionSlot>> PendingReply for PendingCall<'_, S> {
     fn wait(&mut self, deadline: Instant) -> Result<Response, BackendError> {
         self.is_finished = true;
-        self.connector.finish(&mut self.slot, &self.op, deadline)
+        self.connector.finish(&mut self.slot, &self.op, self.sent, deadline)
     }
 }
 

@@ -6,13 +6,15 @@ use redis::{RedisError, RedisResult, Value};
 use tairlock_core::{
     dialect::{Batch, Capabilities, ConnectionDetection, Exchange, Reply, ping, select},
     op::{Op, Response},
-    redis::{command_error, pipeline, reply},
+    redis::{command, command_error, pipeline, reply},
 };
 
 use crate::{BackendError, BackendErrorKind};
 
 /// The minimum timeout of a socket: zero means none.
 const MIN_SOCKET_TIMEOUT: Duration = Duration::from_millis(1);
+/// The time by which the timeout of a socket may be too long. The kernel's timers for sockets are no finer.
+const SOCKET_TIMEOUT_SLACK: Duration = Duration::from_millis(1);
 
 /// A connection that is borrowed for one operation.
 ///
@@ -59,37 +61,51 @@ impl<'a> Session<'a> {
         timeout: Duration,
     ) -> Result<Result<Response, BackendError>, BackendError> {
         let deadline = Instant::now() + timeout;
-        self.send_op(op, capabilities, send_asking, timeout)?;
-        self.read_reply(op, capabilities, send_asking, deadline)
+        let exchange = self.begin(op, capabilities, send_asking);
+        let sent = self.start(&exchange, timeout)?;
+        self.finish(exchange, sent, deadline, timeout)
     }
 
-    /// Sends the first commands of `op`.
+    /// Sends the first commands of `op`, and returns their number.
     pub(super) fn send_op(
         &mut self,
         op: &Op,
         capabilities: &Capabilities,
-        send_asking: bool,
         timeout: Duration,
-    ) -> Result<(), BackendError> {
-        self.set_socket_timeout(timeout).map_err(|error| broken(&error, timeout))?;
-        let batch = self.begin(op, capabilities, send_asking).next_batch();
-        self.write(&batch).map_err(|error| broken(&error, timeout))
+    ) -> Result<usize, BackendError> {
+        self.start(&self.begin(op, capabilities, false), timeout)
     }
 
-    /// Reads the replies to [`Session::send_op`], and executes the rest of `op`. The outer error is the connection's.
+    /// Reads the replies to the `sent` commands of [`Session::send_op`], and executes the rest of `op`. The outer error is the
+    /// connection's.
     pub(super) fn read_reply(
         &mut self,
         op: &Op,
         capabilities: &Capabilities,
-        send_asking: bool,
+        sent: usize,
         deadline: Instant,
     ) -> Result<Result<Response, BackendError>, BackendError> {
         let timeout = deadline.saturating_duration_since(Instant::now());
-        let mut exchange = self.begin(op, capabilities, send_asking);
-        // The capabilities have not changed since `send_op`, so this is the batch that was sent.
-        let mut expected = exchange.next_batch().len();
+        self.set_socket_timeout(timeout).map_err(|error| broken(&error, timeout))?;
+        // The capabilities have not changed since `send_op`, so this exchange has the commands that were sent.
+        self.finish(self.begin(op, capabilities, false), sent, deadline, timeout)
+    }
+
+    fn start(&mut self, exchange: &Exchange<'_>, timeout: Duration) -> Result<usize, BackendError> {
+        let batch = exchange.next_batch();
+        let sent = self.set_socket_timeout(timeout).and_then(|()| self.write(&batch));
+        sent.map(|()| batch.len()).map_err(|error| broken(&error, timeout))
+    }
+
+    fn finish(
+        &mut self,
+        mut exchange: Exchange<'_>,
+        mut sent: usize,
+        deadline: Instant,
+        timeout: Duration,
+    ) -> Result<Result<Response, BackendError>, BackendError> {
         loop {
-            let replies = self.read(expected, deadline).map_err(|error| broken(&error, timeout))?;
+            let replies = self.read(sent, deadline).map_err(|error| broken(&error, timeout))?;
             match exchange.on_replies(replies) {
                 // An unexpected reply may be the reply to another command.
                 Some(Err(error)) if error.kind() == BackendErrorKind::UnexpectedReply => {
@@ -99,7 +115,7 @@ impl<'a> Session<'a> {
                 None => self.shrink_timeout(deadline).map_err(|error| broken(&error, timeout))?,
             }
             let batch = exchange.next_batch();
-            expected = batch.len();
+            sent = batch.len();
             self.write(&batch).map_err(|error| broken(&error, timeout))?;
         }
     }
@@ -198,10 +214,12 @@ impl<'a> Session<'a> {
     }
 
     fn write(&mut self, batch: &Batch) -> RedisResult<()> {
-        if batch.is_empty() {
-            return Ok(());
-        }
-        self.connection.send_packed_command(&pipeline(batch).get_packed_pipeline())
+        let packed = match batch.as_slice() {
+            [] => return Ok(()),
+            [only] => command(only).get_packed_command(),
+            _ => pipeline(batch).get_packed_pipeline(),
+        };
+        self.connection.send_packed_command(&packed)
     }
 
     fn read(&mut self, expected: usize, deadline: Instant) -> RedisResult<Vec<Reply>> {
@@ -218,16 +236,13 @@ impl<'a> Session<'a> {
         Ok(replies)
     }
 
-    /// Sets the deadline of the next reply.
-    pub(super) fn set_deadline(&mut self, deadline: Instant) -> Result<(), BackendError> {
-        let remaining = deadline.saturating_duration_since(Instant::now());
-        self.set_socket_timeout(remaining).map_err(|error| broken(&error, remaining))
-    }
-
-    /// Sets the timeouts of the socket, unless they are set to `timeout`.
+    /// Sets the timeouts of the socket, unless they are close to `timeout`. That takes two system calls, and the time that
+    /// remains for an operation is a few microseconds different each time.
     fn set_socket_timeout(&mut self, timeout: Duration) -> RedisResult<()> {
         let timeout = timeout.max(MIN_SOCKET_TIMEOUT);
-        if *self.socket_timeout != Some(timeout) {
+        let is_close = |set: Duration| set >= timeout && set - timeout <= SOCKET_TIMEOUT_SLACK;
+        if !self.socket_timeout.is_some_and(is_close) {
+            let timeout = timeout + SOCKET_TIMEOUT_SLACK / 2;
             *self.socket_timeout = None;
             self.connection.set_read_timeout(Some(timeout))?;
             self.connection.set_write_timeout(Some(timeout))?;

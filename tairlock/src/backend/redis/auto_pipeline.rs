@@ -130,7 +130,7 @@ impl Shared {
         let mut queue = lock_ignoring_poison(&self.queue);
         while let Some(request) = queue.requests.pop_front() {
             commands += request.batch.len();
-            bytes += request.batch.iter().flat_map(Command::args).map(<[u8]>::len).sum::<usize>();
+            bytes += request.batch.iter().map(Command::size).sum::<usize>();
             if !taken.is_empty() && (commands > MAX_COMMANDS || bytes > MAX_BYTES) {
                 queue.requests.push_front(request);
                 break;

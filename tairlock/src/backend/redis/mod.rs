@@ -129,6 +129,10 @@ impl Backend for RedisBackend {
         })
     }
 
+    fn open_connection(&self, role: ConnectionRole) -> Option<SharedConnection> {
+        Some(self.0.existing((role, Runtime::current()?))?)
+    }
+
     fn subscribe(
         &self,
         channel: PubSubChannel,

@@ -1,7 +1,6 @@
 //! The shared connections to one server: one per role and runtime, each opened by a task that depends on no caller.
 
 use std::{
-    collections::HashMap,
     sync::{Arc, Mutex, Weak},
     time::Duration,
 };
@@ -21,7 +20,8 @@ type SlotKey = (ConnectionRole, Runtime);
 /// The shared connections to one server. A connection lives and dies with the runtime that opened it.
 pub(super) struct ConnectionSlots {
     pub(super) opener: Arc<Opener>,
-    slots: Mutex<HashMap<SlotKey, Arc<ConnectionSlot>>>,
+    /// There are a few, which a search finds sooner than a hash.
+    slots: Mutex<Vec<(SlotKey, Arc<ConnectionSlot>)>>,
 }
 
 /// The connection for one role in one runtime.
@@ -104,8 +104,7 @@ impl ConnectionSlots {
 
     /// Returns the connection of this role and runtime, if it is open.
     pub(super) fn existing(&self, key: SlotKey) -> Option<Arc<RedisConnection>> {
-        let slot = lock_ignoring_poison(&self.slots).get(&key).cloned();
-        slot?.usable()
+        lock_ignoring_poison(&self.slots).iter().find(|(of, _)| *of == key)?.1.usable()
     }
 
     /// Returns a connection for callers that works as far as is known, in any runtime.
@@ -118,7 +117,7 @@ impl ConnectionSlots {
 
     fn slot(self: &Arc<Self>, key: SlotKey) -> Arc<ConnectionSlot> {
         let mut slots = lock_ignoring_poison(&self.slots);
-        if let Some(slot) = slots.get(&key) {
+        if let Some((_, slot)) = slots.iter().find(|(of, _)| *of == key) {
             return Arc::clone(slot);
         }
         let (role, runtime) = key;
@@ -126,7 +125,7 @@ impl ConnectionSlots {
             .then(|| DedicatedPool::new(Arc::clone(&self.opener), role, runtime));
         let (connection, attempt, dropped) = (Mutex::default(), Arc::default(), Event::new());
         let slot = Arc::new(ConnectionSlot { connection, attempt, dedicated, dropped });
-        slots.insert(key, Arc::clone(&slot));
+        slots.push((key, Arc::clone(&slot)));
         drop(slots);
         if runtime.can_end() {
             let (removal, dropped) =
@@ -146,7 +145,9 @@ struct SlotRemoval(Weak<ConnectionSlots>, SlotKey);
 impl Drop for SlotRemoval {
     fn drop(&mut self) {
         if let Some(slots) = self.0.upgrade() {
-            let removed = lock_ignoring_poison(&slots.slots).remove(&self.1);
+            let mut slots = lock_ignoring_poison(&slots.slots);
+            let removed: Vec<_> = slots.extract_if(.., |(key, _)| *key == self.1).collect();
+            drop(slots);
             drop(removed);
         }
     }
