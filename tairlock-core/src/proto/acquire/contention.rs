@@ -20,7 +20,8 @@ const CONTENDER_TTL: Duration = Duration::from_millis(300);
 /// them to receive the invalidation, query the TTL, and send an acquire.
 const YIELD_WINDOW: Duration = Duration::from_millis(2);
 const LONGEST_GRACE: Duration = Duration::from_millis(20);
-/// The longest streak of re-acquisitions without a pause, where a holder cannot observe waiters.
+/// The longest time under the lock without a pause, where a holder cannot observe waiters. Round trips do not count: the lock is
+/// free for about half of their time, and waiters get it then.
 const MAX_STREAK: Duration = Duration::from_millis(12);
 /// The smallest and the largest mean slot after a lost race.
 const FIRST_SLOT: Duration = Duration::from_micros(500);
@@ -139,8 +140,10 @@ pub struct Contention {
     met: Option<Timestamp>,
     /// The time of this client's last release.
     released: Option<Timestamp>,
-    /// The start of this client's streak of re-acquisitions.
-    streak: Option<Timestamp>,
+    /// The time of this client's last grant.
+    granted: Timestamp,
+    /// The time from the grants to the releases, in this client's streak of re-acquisitions.
+    streak: Duration,
     /// The mean slot, and the time of that value. Slots spread the attempts of waiters that receive the same
     /// invalidation.
     slot: (Duration, Timestamp),
@@ -162,12 +165,10 @@ impl Contention {
         let Some(released) = self.released else { return StartDelay::Immediate };
         let grace = (YIELD_WINDOW + self.round_trip * 3).min(LONGEST_GRACE);
         let met = self.met.is_some_and(|met| now.since(met) < CONTENDER_TTL);
-        let streak = now.since(*self.streak.get_or_insert(now)) >= MAX_STREAK;
+        let streak = std::mem::take(&mut self.streak) + released.since(self.granted);
         if released + grace <= now {
-            self.streak = Some(now);
             StartDelay::Immediate
         } else if met {
-            self.streak = Some(now);
             // Behind nearly all clients whose slots are equally long.
             let mean = self.mean_slot(now);
             let first = released + grace + mean;
@@ -176,10 +177,10 @@ impl Contention {
             } else {
                 StartDelay::Delay(first + self.draw_slot(random, 0, now))
             }
-        } else if streak && pauses {
-            self.streak = Some(now);
+        } else if streak >= MAX_STREAK && pauses {
             StartDelay::Delay(released + grace / 2)
         } else {
+            self.streak = streak;
             StartDelay::Immediate
         }
     }
@@ -211,6 +212,11 @@ impl Contention {
             self.checked = Some(now);
         }
         looks
+    }
+
+    /// Records that this client got the lock.
+    pub(super) const fn record_grant(&mut self, now: Timestamp) {
+        self.granted = now;
     }
 
     /// Records a lost race after a release.
@@ -287,7 +293,8 @@ mod tests {
     #[test]
     fn yields_only_after_contention_was_observed() {
         let (mut random, start) = (SplitMix64(1), Timestamp::from_nanos(1 << 40));
-        let mut alone = Contention { released: Some(start), ..Contention::default() };
+        let mut alone =
+            Contention { released: Some(start), granted: start, ..Contention::default() };
         assert_eq!(alone.first_attempt(true, &mut random, start), StartDelay::Immediate);
         let mut met = Contention { met: Some(start), ..alone };
         assert_eq!(
@@ -300,7 +307,7 @@ mod tests {
             "they have gone"
         );
         let later = start + CONTENDER_TTL;
-        let mut forgotten = Contention { released: Some(later), streak: None, ..met };
+        let mut forgotten = Contention { released: Some(later), granted: later, ..met };
         assert_eq!(forgotten.first_attempt(true, &mut random, later), StartDelay::Immediate);
     }
 
@@ -324,18 +331,20 @@ mod tests {
     #[test]
     fn long_streak_forces_a_pause_without_a_queue() {
         let (mut random, start) = (SplitMix64(1), Timestamp::from_nanos(1 << 40));
-        let mut delays = |pauses| {
+        let mut delays = |pauses, held| {
             let (mut contention, mut delays) = (Contention::default(), 0);
             for tick in 0..100 {
                 let now = start + ms(tick);
                 let first = contention.first_attempt(pauses, &mut random, now);
                 delays += u32::from(first != StartDelay::Immediate);
-                contention.released = Some(now + ms(1));
+                contention.record_grant(now);
+                contention.released = Some(now + held);
             }
             delays
         };
-        assert!((5..=9).contains(&delays(true)));
-        assert_eq!(delays(false), 0);
+        assert_eq!(delays(true, ms(1)), 8);
+        assert_eq!(delays(false, ms(1)), 0);
+        assert_eq!(delays(true, Duration::ZERO), 0, "the lock is free between the holds");
     }
 
     #[test]

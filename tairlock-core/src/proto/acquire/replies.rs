@@ -158,6 +158,7 @@ impl Acquire {
             return self.ask_again(now, Duration::ZERO);
         }
         self.waiting.end(now, &mut self.contention);
+        self.contention.record_grant(now);
         let is_contended = self.has_waited || self.was_contended(now);
         let is_refused = self.ticket.as_ref().is_some_and(|ticket| ticket.is_queue_refused(now));
         let hands_over = self.contention.looks_for_waiters(is_contended, now) && !is_refused;
