@@ -8,7 +8,7 @@ use tairlock_core::{
     BackendError, Confirm, Expiry, Holder, Key, Operation, Permits, Token, Ttl,
     dialect::{self, Capabilities, Detection, Exchange, OpKind, Reply},
     doctor::Report,
-    op::{Op, PubSubChannel, QueueEntry, Renewal},
+    op::{Claim, Op, PubSubChannel, QueueEntry, Renewal},
     proto::{Address, Redirect, Topology},
     value::{FencedAction, FencedValue, InitialVersion, NewValue, ValueAction, ValueOp, WriteId},
 };
@@ -56,7 +56,7 @@ fn operation(key: Key, input: &mut Unstructured<'_>) -> Result<Op> {
     let new = NewValue { value: [b'1'].into(), write_id: WriteId(1), expiry };
     let (first, channel) = (InitialVersion::Clock, PubSubChannel::generate());
     let value = |key, action| Op::Value(ValueOp { key, action });
-    Ok(match input.int_in_range(0..=20)? {
+    Ok(match input.int_in_range(0..=21)? {
         0 => Op::Acquire { key, token, ttl },
         1 => Op::AcquireFenced { key, token, ttl },
         2 => Op::Enter(QueueEntry { key, token, ttl, fenced: true, channel, is_refresh: false }),
@@ -77,6 +77,7 @@ fn operation(key: Key, input: &mut Unstructured<'_>) -> Result<Op> {
         17 => value(key, ValueAction::Swap { expected: 1, new }),
         18 => value(key, ValueAction::Create { new, first }),
         19 => value(key, ValueAction::Overwrite { new, first }),
+        20 => Op::Claim(key, Claim { notice: Ttl::MIN, length: Ttl::MIN }),
         _ => value(key, ValueAction::Remove { expected: 1 }),
     })
 }

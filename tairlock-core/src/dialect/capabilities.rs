@@ -53,11 +53,13 @@ pub enum OpKind {
     ResizePermits,
     /// Resumes a detached lease of permits.
     ResumePermits,
+    /// Claims a slice of time for a versioned value.
+    Claim,
 }
 
 impl OpKind {
     /// The number of kinds.
-    pub const COUNT: usize = 20;
+    pub const COUNT: usize = 21;
 
     /// All kinds, in the order of their indices.
     pub const ALL: [Self; Self::COUNT] = [
@@ -81,6 +83,7 @@ impl OpKind {
         Self::RenewPermits,
         Self::ResizePermits,
         Self::ResumePermits,
+        Self::Claim,
     ];
 
     /// Returns the kind of operation that waits for this confirmation.

@@ -101,6 +101,7 @@ impl<'a> Exchange<'a> {
                 (kind, key, OpArgs::Resume(detached.clone(), token.clone(), *ttl))
             }
             Op::QueryTtl { key } => (OpKind::QueryTtl, key, OpArgs::None),
+            Op::Claim(key, claim) => (OpKind::Claim, key, OpArgs::Claim(*claim)),
             Op::Fenced(key, action) => (OpKind::Fenced, key, OpArgs::Fenced(action.clone())),
             Op::Value(ValueOp { key, action }) => {
                 (OpKind::Value, key, OpArgs::Value(action.clone()))

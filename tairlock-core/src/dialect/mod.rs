@@ -5,6 +5,7 @@
 
 mod acquire;
 mod capabilities;
+mod claim;
 mod cluster;
 mod compare;
 pub(crate) mod detect;
@@ -75,6 +76,7 @@ pub static ENCODINGS: [&[&dyn Encoding]; OpKind::COUNT] = [
     &[&permits::RENEW],
     &[&permits::RESIZE],
     &[&permits::RESUME],
+    &[&claim::CLAIM],
 ];
 
 /// The form of one operation as commands of one server family.

@@ -2,7 +2,7 @@
 
 use crate::{
     Confirm, Key, Token, Ttl,
-    op::{QueueEntry, WaiterId},
+    op::{Claim, QueueEntry, WaiterId},
     value::{FencedAction, ValueAction},
 };
 
@@ -40,6 +40,8 @@ pub enum OpArgs {
     Confirm(Confirm),
     /// The new number of permits.
     Permits(u32),
+    /// A claim of a slice of time.
+    Claim(Claim),
 }
 
 /// The panic message of the accessors. Each encoding serves one kind of operation and reads its arguments only.
@@ -98,6 +100,13 @@ impl OpParams {
     pub(super) fn permits(&self) -> u32 {
         match self.args {
             OpArgs::Permits(permits) => permits,
+            _ => unreachable!("{OTHER_KIND}"),
+        }
+    }
+
+    pub(super) fn claim(&self) -> Claim {
+        match self.args {
+            OpArgs::Claim(claim) => claim,
             _ => unreachable!("{OTHER_KIND}"),
         }
     }

@@ -199,7 +199,7 @@ pub(super) fn unexpected() -> Decoded {
     Decoded::Error(BackendError::ambiguous(BackendErrorKind::UnexpectedReply, text))
 }
 
-fn millis(time: Duration) -> u64 {
+pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX >> 11)
 }
 

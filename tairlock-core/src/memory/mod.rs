@@ -169,6 +169,7 @@ impl Store {
             }),
             Op::Resize { key, permits } => self.resize(key, *permits, now),
             Op::Value(op) => self.apply_value(op, now),
+            Op::Claim(key, claim) => self.claim(key, *claim, now),
             Op::Fenced(key, action) => self.apply_fenced(key, action, now),
             // The store has no replicas.
             Op::WaitReplicas { .. } => Ok(Response::AckedReplicas(0)),

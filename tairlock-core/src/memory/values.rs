@@ -2,9 +2,9 @@
 
 use super::{Entry, Health, Store, Value, out_of_memory};
 use crate::{
-    BackendError, Key,
+    BackendError, Key, Token,
     error::backend::BackendErrorKind,
-    op::Response,
+    op::{Claim, Response},
     time::Timestamp,
     value::{
         Expiry, InitialVersion, MAX_VERSION, NewValue, StoredValue, ValueAction, ValueOp,
@@ -13,6 +13,27 @@ use crate::{
 };
 
 impl Store {
+    /// Executes [`Op::Claim`](crate::op::Op::Claim) at `now`.
+    pub(super) fn claim(
+        &mut self,
+        key: &Key,
+        claim: Claim,
+        now: Timestamp,
+    ) -> Result<Response, BackendError> {
+        let Claim { notice, length } = claim.rounded();
+        let wait = self.expires(key, now).map_or(notice, |end| end.since(now));
+        if wait + length > Claim::MAX_AHEAD {
+            return Ok(Response::Busy);
+        }
+        if self.condition == Health::OutOfMemory {
+            return Err(out_of_memory());
+        }
+        self.writable()?;
+        let value = Value::Token(Token::from_bytes(""));
+        self.keys.insert(key.clone(), Entry { value, expires: now + wait + length });
+        Ok(Response::SliceIn(wait))
+    }
+
     /// Executes `op` at `now`. New versions start at the same clock.
     pub(super) fn apply_value(
         &mut self,

@@ -1,11 +1,13 @@
 //! The operations that a backend carries out, and its responses. A dialect encodes them.
 
+mod claim;
 mod permits;
 mod queue;
 mod response;
 
 use std::time::Duration;
 
+pub use claim::Claim;
 pub(crate) use permits::PermitsOp;
 pub(crate) use queue::{MAX_HANDOVER_RUN, invalid_queue};
 pub use queue::{
@@ -113,6 +115,9 @@ pub enum Op {
     },
     /// Accesses a versioned value.
     Value(ValueOp),
+    /// Claims a slice of time for writes of a versioned value, at the key of its claims. The response is
+    /// [`Response::SliceIn`], or [`Response::Busy`] if the slice would end too late or the key has no TTL.
+    Claim(Key, Claim),
     /// Accesses the fenced value of a key.
     Fenced(Key, FencedAction),
     /// A grant, or renewals, that count only once replicas have acknowledged them. `proto::ConfirmSequence` sends the
@@ -192,6 +197,7 @@ impl Op {
             | Self::Resume { key, .. }
             | Self::QueryTtl { key }
             | Self::Value(ValueOp { key, .. })
+            | Self::Claim(key, _)
             | Self::Fenced(key, _)
             | Self::WaitReplicas { key, .. } => Some(key),
             Self::Confirmed(confirmed) => confirmed.op.key(),

@@ -74,6 +74,8 @@ pub enum Response {
     Retained,
     /// [`Op::Inspect`](super::Op::Inspect): the content of the key.
     Holder(KeyState),
+    /// [`Op::Claim`](super::Op::Claim): the time until the slice begins.
+    SliceIn(Duration),
     /// [`Op::CountWaiters`](super::Op::CountWaiters): the number of waiters.
     Waiters(u64),
     /// [`Op::ForceRelease`](super::Op::ForceRelease): the content that the key had.

@@ -67,6 +67,7 @@ pub(super) fn commands(op: &Op) -> Vec<Command> {
         Op::Confirmed(confirmed) => return commands(&confirmed.op),
         Op::InspectBatch(_)
         | Op::CountWaiters(_)
+        | Op::Claim(..)
         | Op::QueryTtl { .. }
         | Op::WaitReplicas { .. } => return Vec::new(),
         Op::Acquire { .. } | Op::AcquireFenced { .. } | Op::Enter(_) => Operation::Acquire,

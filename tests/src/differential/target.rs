@@ -30,6 +30,7 @@ const PERMITS: [(OpKind, &[&str]); 5] = [
     (OpKind::ResizePermits, &["EVALSHA"]),
     (OpKind::ResumePermits, &["EVALSHA"]),
 ];
+const CLAIM: (OpKind, &[&str]) = (OpKind::Claim, &["EVALSHA"]);
 const FENCED_VALUE: (OpKind, &[&str]) = (OpKind::Fenced, &["EVALSHA"]);
 const REPLICAS: (OpKind, &[&str]) = (OpKind::Wait, &["WAIT"]);
 const FILES: (OpKind, &[&str]) = (OpKind::WaitAof, &["WAITAOF"]);
@@ -70,6 +71,7 @@ pub const TARGETS: &[Target] = &[
             PERMITS[2],
             PERMITS[3],
             PERMITS[4],
+            CLAIM,
         ],
     },
     Target {
@@ -97,6 +99,7 @@ pub const TARGETS: &[Target] = &[
             PERMITS[2],
             PERMITS[3],
             PERMITS[4],
+            CLAIM,
         ],
     },
     Target {
@@ -124,6 +127,7 @@ pub const TARGETS: &[Target] = &[
             PERMITS[2],
             PERMITS[3],
             PERMITS[4],
+            CLAIM,
         ],
     },
     Target {
@@ -151,6 +155,7 @@ pub const TARGETS: &[Target] = &[
             PERMITS[2],
             PERMITS[3],
             PERMITS[4],
+            CLAIM,
         ],
     },
     Target {
@@ -178,6 +183,7 @@ pub const TARGETS: &[Target] = &[
             PERMITS[2],
             PERMITS[3],
             PERMITS[4],
+            CLAIM,
         ],
     },
     Target {
@@ -205,6 +211,7 @@ pub const TARGETS: &[Target] = &[
             PERMITS[2],
             PERMITS[3],
             PERMITS[4],
+            CLAIM,
         ],
     },
 ];

@@ -71,12 +71,44 @@ fn distant_writers_are_not_starved() {
 }
 
 #[test]
-fn claim_ends_with_its_commit() {
+fn nonstop_writers_get_equal_shares() {
+    for (clients, seed) in [2, 8, 32].into_iter().zip(0..) {
+        let mut writers: Vec<_> =
+            (0..clients).map(|number| Writer::new(ms(1) / 10, seed * 100 + number)).collect();
+        let mut server = Server::default();
+        race(&mut writers, &mut server, 1_500);
+        let commits = || writers.iter().map(|writer| writer.commits);
+        let (least, most) = (commits().min().unwrap(), commits().max().unwrap());
+        assert!(least * 10 >= most * 8, "{clients} clients: {least} to {most} commits");
+        let (sent, all) = (server.sent_ops.len() as u64, commits().sum::<u64>());
+        assert!(sent * 10 <= all * 11, "{clients} clients: {sent} commands, {all} commits");
+    }
+}
+
+#[test]
+fn writer_that_is_alone_again_claims_no_more() {
     let (mut writers, mut server) =
-        ([1, 20].map(|time| Writer::new(ms(time), time)), Server::default());
-    race(&mut writers, &mut server, 1);
-    assert!(server.sent_ops.iter().any(|op| matches!(op, Op::Acquire { .. })));
-    assert_eq!(server.store.expires(&claim_key(&request().key), writers[0].due), None);
+        ([1, 2].map(|seed| Writer::new(ms(1) / 10, seed)), Server::default());
+    race(&mut writers, &mut server, 200);
+    race(&mut writers[1..], &mut server, 400);
+    server.sent_ops.clear();
+    let began = writers[1].due;
+    race(&mut writers[1..], &mut server, 1_400);
+    assert!(!server.sent_ops.iter().any(|op| matches!(op, Op::Claim(..))));
+    assert!(writers[1].due.since(began) <= ms(102));
+}
+
+#[test]
+fn refused_claim_leaves_the_pauses() {
+    let (mut writers, mut server) =
+        ([1, 2].map(|time| Writer::new(ms(time), time)), Server::default());
+    // Another program's key.
+    set_claim(&mut server, ms(60_000));
+    while writers[1].due < at(300) {
+        writers.iter_mut().min_by_key(|writer| writer.due).unwrap().step(&mut server);
+    }
+    let attempts = writers[1].update.update.summary().writes;
+    assert!((6..40).contains(&attempts), "{attempts}");
 }
 
 #[test]
@@ -90,7 +122,7 @@ fn lone_writer_rarely_checks_for_claims() {
 
 #[test]
 fn abandoned_claim_delays_a_second_at_most() {
-    for (ttl, ends) in [(1_000, at(1_000)..at(1_010)), (60_000, at(0)..at(70))] {
+    for (ttl, ends) in [(990, at(990)..at(1_000)), (60_000, at(0)..at(70))] {
         let (mut writers, mut server) = ([Writer::new(ms(1), 1)], Server::default());
         set_claim(&mut server, ms(ttl));
         race(&mut writers, &mut server, 33);
@@ -120,9 +152,9 @@ fn update_dropped_behind_a_claim_is_not_written() {
     let (mut dropped, mut kept) = (client.update(&request()), client.update(&request()));
     client.append(&mut dropped, "a", at(50));
     client.append(&mut kept, "b", at(50));
-    assert_eq!(run(client.commit.as_mut().unwrap(), &mut server, at(50)), Err(at(52)));
+    assert_eq!(run(client.commit.as_mut().unwrap(), &mut server, at(50)), Err(at(100)));
     drop(dropped);
-    client.commit(&mut server, at(52));
+    client.commit(&mut server, at(100));
     assert_eq!(client::text(&mut server), "32");
-    assert_eq!(client.append(&mut kept, "b", at(52)), "32");
+    assert_eq!(client.append(&mut kept, "b", at(100)), "32");
 }

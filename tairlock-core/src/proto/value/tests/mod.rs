@@ -29,7 +29,8 @@ use crate::{
     time::Timestamp,
     token::random::SplitMix64,
     value::{
-        CachedValue, Change, Expiry, MAX_VERSION, StoredValue, ValueOp, ValueRequest, WriteId,
+        CachedValue, Change, Expiry, MAX_VERSION, StoredValue, ValueAction::Swap, ValueOp,
+        ValueRequest, WriteId,
     },
 };
 
@@ -257,20 +258,22 @@ fn absent_value_is_created_or_left_absent() {
     assert_eq!(number(server.there().as_ref()), 2);
 }
 
-/// Runs an update that loses to another client every time.
+/// Runs an update that loses to another client every time. Returns its end, the time of that, and the times of its writes.
 fn always_late(request: &ValueRequest) -> (UpdateStep, Timestamp, Vec<Timestamp>) {
     let mut server = Server::default();
     server.create("5");
     let mut update = Driven::new(&entry(CachedValue::Unknown), request, 7, at(0));
     let (mut now, mut tried) = (at(0), Vec::new());
     loop {
-        match run(&mut update, &mut server, now) {
+        let step = run(&mut update, &mut server, now);
+        let is_swap = |op: &Op| matches!(op, Op::Value(ValueOp { action: Swap { .. }, .. }));
+        tried.extend(server.sent_ops.drain(..).filter(is_swap).map(|_| now));
+        match step {
             Err(until) => {
                 assert!(until > now, "a hot loop");
                 now = until;
             }
             Ok(UpdateStep::Compute(_)) => {
-                tried.push(now);
                 server.do_now(request.overwrite(bytes("9"), write_id()));
                 update.computed(Change::Write(bytes("6")));
             }

@@ -1,23 +1,37 @@
 //! [`Conflicts`]: a client's record of won and lost writes of one value, which decides on pauses and claims.
 //!
-//! A client that writes without a break never sees the conflicts that it causes. An update that keeps losing therefore sets a
-//! *claim*, a key beside the value. Frequent writers look for it now and then, and wait until it is gone. A claim is a hint:
-//! only the version decides whether a write is executed.
+//! A client that writes without a break never sees the conflicts that it causes. An update that keeps losing therefore *claims* a
+//! slice of time, in a key beside the value. Slices follow each other in the order of their claims. Frequent writers look for
+//! the key now and then, and claim slices too for as long as others do. A claim is a hint: only the version decides whether a
+//! write is executed.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use crate::{
-    Token, Ttl,
+    op::Claim,
     proto::value::pause::{ConflictBackoff, ConflictPauses},
     time::Timestamp,
     token::random::SplitMix64,
     value::DEFAULT_TIMEOUT,
 };
 
-/// The number of conflicts after which an update claims the value. Ordinary races end earlier.
-const CONFLICTS_BEFORE_CLAIM: u32 = 24;
-/// The longest TTL of a claim, and the longest wait for one. An update that has lost for so long claims at once.
-pub(super) const MAX_CLAIM: Duration = Duration::from_secs(1);
+/// The number of conflicts after which an update claims a slice. Ordinary races end earlier.
+const CONFLICTS_BEFORE_CLAIM: u32 = 4;
+/// The number of conflicts after which an update saves its remaining attempts for its slice.
+const CONFLICTS_BEFORE_WAIT: u32 = 32;
+/// The number of updates without a break after which a client writes in its slices only.
+const NONSTOP_UPDATES: u32 = 4;
+/// The slice of a frequent writer. Timers are too coarse for a shorter one.
+const SLICE: Duration = Duration::from_millis(4);
+/// The wait for a slice from which slices are as short as they can be, so that more clients get one.
+const LONG_WAIT: Duration = Duration::from_millis(500);
+/// The number of attempts that fit into every slice. The first is stale, and may meet the last write of another slice.
+const ATTEMPTS_IN_SLICE: u32 = 3;
+const MAX_SLICE: Duration = Duration::from_millis(250);
+/// The longest time that frequent writers get to notice a claim.
+const MAX_NOTICE: Duration = Duration::from_millis(500);
+/// The pause after conflicts in the client's own slice: the last one may end a little late.
+const OVERLAP: Duration = Duration::from_micros(500);
 /// The least writes and the least time between two checks for a claim.
 const WRITES_BEFORE_CHECK: u32 = 32;
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -27,17 +41,31 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) struct Conflicts {
     /// The pauses since the last commit.
     pauses: Option<ConflictPauses>,
-    /// Whether the next write follows its conflict at once. A request ahead of it would make it stale.
-    is_retry_fresh: bool,
-    /// Whether the server refuses requests about the claim, for example by the user's ACL.
-    pub(super) is_claim_refused: bool,
+    /// The time of the last conflict, if the next write follows it at once. A request ahead of that would make it stale.
+    fresh_since: Option<Timestamp>,
+    /// The time that the last attempt took which followed its conflict at once: the computation and a round trip.
+    attempt_time: Duration,
+    /// Whether the server refuses requests about claims, for example by the user's ACL.
+    is_claim_refused: bool,
     loser: Option<Loser>,
-    /// The token of the claim that the client may have.
-    token: Option<Token>,
+    /// The pause ahead of the next write, if a slice may take its place.
+    deferred_pause: Option<Duration>,
+    /// The client's last slice, if other clients had slices too.
+    slice: Option<Slice>,
+    /// The time of the last commit.
+    committed_at: Timestamp,
+    /// The number of updates in a row that followed a commit at once.
+    prompt_updates: u32,
     /// The number of commits since the last check, and the time of the first.
     streak: Option<(u32, Timestamp)>,
-    /// The time of the last commit, if it followed a pause. The client may owe that commit to another one's claim.
-    won_at: Option<Timestamp>,
+}
+
+/// A time in which other clients leave the value alone.
+#[derive(Clone, Debug)]
+pub(super) struct Slice {
+    pub(super) time: Range<Timestamp>,
+    /// The time from the claim to the slice.
+    pub(super) wait: Duration,
 }
 
 /// The oldest update of the last write that met a conflict.
@@ -48,80 +76,138 @@ struct Loser {
     since: Timestamp,
 }
 
-/// The use of the claim around one write.
-#[derive(Debug)]
+/// The step that precedes a write.
+#[derive(Clone, Copy, Debug)]
 pub(super) enum ClaimUse {
-    None,
-    /// The write waits while another client has the claim.
-    Check,
-    /// The claim is set before the write, and released after its success.
-    Set(Token, Ttl),
-    /// The claim is released after the write's success.
-    Keep(Token),
+    /// The write claims a slice and waits for it, if other clients have claimed some.
+    Check(Claim),
+    /// The write claims a slice, and waits for it until `limit`. It waits for `pause` if it gets none.
+    Claim { claim: Claim, limit: Timestamp, pause: Duration },
+    /// The write waits until this time.
+    Wait(Timestamp),
+}
+
+/// The result of the request that preceded a write.
+#[derive(Clone, Debug)]
+pub(super) enum ClaimOutcome {
+    Slice(Slice),
+    /// The client needs no slice, or got none.
+    NoSlice,
+    /// The user may not claim.
+    Refused,
 }
 
 impl Conflicts {
-    pub(super) fn on_committed(&mut self, now: Timestamp) {
-        let (writes, since) = self.streak.unwrap_or((0, now));
-        let won_at = self.loser.as_ref().is_some_and(|loser| loser.conflicts > 1).then_some(now);
-        *self = Self {
-            is_claim_refused: self.is_claim_refused,
-            won_at,
-            streak: Some((writes.saturating_add(1), since)),
-            ..Self::default()
-        };
+    pub(super) fn on_claimed(&mut self, outcome: ClaimOutcome) {
+        self.streak = None;
+        self.is_claim_refused = matches!(outcome, ClaimOutcome::Refused);
+        self.slice = if let ClaimOutcome::Slice(slice) = outcome { Some(slice) } else { None };
     }
 
-    /// Records a conflict of a write whose oldest update is `sequence`, and returns the pause before the next.
+    pub(super) fn on_committed(&mut self, now: Timestamp) {
+        self.end_attempt(now);
+        let (writes, since) = self.streak.unwrap_or((0, now));
+        (self.pauses, self.loser, self.committed_at) = (None, None, now);
+        self.streak = Some((writes.saturating_add(1), since));
+    }
+
+    /// Records a conflict of a write whose oldest update is `sequence`, and returns the pause before the next write.
     pub(super) fn on_conflict(
         &mut self,
         sequence: u64,
         random: &mut SplitMix64,
         now: Timestamp,
     ) -> Duration {
-        self.loser.take_if(|loser| loser.sequence != sequence);
-        self.loser.get_or_insert(Loser { sequence, conflicts: 0, since: now }).conflicts += 1;
+        self.end_attempt(now);
+        let loser = self.loser.get_or_insert(Loser { sequence, conflicts: 0, since: now });
+        loser.conflicts += 1;
+        let needs_slice =
+            loser.conflicts >= CONFLICTS_BEFORE_CLAIM || self.is_nonstop() && self.slice.is_some();
         let new = || ConflictPauses::new(ConflictBackoff::DEFAULT, random.next());
         let pause = self.pauses.get_or_insert_with(new).after_conflict();
-        self.is_retry_fresh = pause.is_zero();
+        if pause.is_zero() {
+            self.fresh_since = Some(now);
+        } else if needs_slice && !self.is_claim_refused {
+            self.deferred_pause = Some(pause);
+            return Duration::ZERO;
+        }
         pause
     }
 
-    /// Returns the use of the claim for a write whose oldest update is `sequence`.
-    pub(super) fn claim_use(
-        &mut self,
-        sequence: u64,
-        random: &mut SplitMix64,
-        now: Timestamp,
-    ) -> ClaimUse {
-        if self.is_claim_refused {
-            return ClaimUse::None;
+    const fn is_nonstop(&self) -> bool {
+        self.prompt_updates >= NONSTOP_UPDATES
+    }
+
+    fn end_attempt(&mut self, now: Timestamp) {
+        if let Some(since) = self.fresh_since.take() {
+            self.attempt_time = now.since(since);
         }
-        if let Some(loser) = &self.loser
-            && loser.sequence == sequence
-            && (loser.conflicts >= CONFLICTS_BEFORE_CLAIM || now.since(loser.since) >= MAX_CLAIM)
-            && !self.is_retry_fresh
-        {
-            // An update that ends without a write leaves its claim. Others then lose no more time than it has lost.
-            let ttl = Ttl::ceil(now.since(loser.since).min(MAX_CLAIM));
-            let new = || Token::from_bytes(format!("{:016x}", random.next()));
-            return ClaimUse::Set(self.token.get_or_insert_with(new).clone(), ttl);
+    }
+
+    /// Returns the step that precedes a write whose oldest update is `sequence`, if there is one.
+    pub(super) fn claim_use(&mut self, sequence: u64, now: Timestamp) -> Option<ClaimUse> {
+        if self.loser.take_if(|loser| loser.sequence != sequence).is_some() {
+            // The loser has ended without a commit.
+            (self.fresh_since, self.deferred_pause) = (None, None);
         }
-        if let Some(token) = &self.token {
-            return ClaimUse::Keep(token.clone());
+        if self.is_claim_refused || self.fresh_since.is_some() {
+            return None;
         }
-        if self.won_at.take().is_some_and(|at| now.since(at) < CHECK_INTERVAL) {
-            return ClaimUse::Check;
+        if let Some(pause) = self.deferred_pause.take() {
+            return Some(self.instead_of(pause, now));
         }
+        if self.loser.is_none() {
+            let is_prompt = now.since(self.committed_at) <= self.attempt_time;
+            self.prompt_updates = if is_prompt { self.prompt_updates.saturating_add(1) } else { 0 };
+        }
+        match &self.slice {
+            Some(Slice { time, .. }) if time.contains(&now) => None,
+            Some(Slice { time, .. }) if self.is_nonstop() => Some(match now < time.start {
+                true => ClaimUse::Wait(time.start),
+                false => ClaimUse::Claim {
+                    claim: self.claim_of_frequent_writer(),
+                    limit: Timestamp::NEVER,
+                    pause: Duration::ZERO,
+                },
+            }),
+            _ => self.is_check_due(now).then(|| ClaimUse::Check(self.claim_of_frequent_writer())),
+        }
+    }
+
+    /// Returns the step of an update that keeps losing. Other clients may need no slices, so it still tries after `pause`.
+    fn instead_of(&self, pause: Duration, now: Timestamp) -> ClaimUse {
+        let (conflicts, since) =
+            self.loser.as_ref().map_or((0, now), |of| (of.conflicts, of.since));
+        let waits = self.is_nonstop() || conflicts >= CONFLICTS_BEFORE_WAIT;
+        let limit = if waits { Timestamp::NEVER } else { now + pause };
+        match &self.slice {
+            Some(Slice { time, .. }) if now < time.start => ClaimUse::Wait(time.start.min(limit)),
+            Some(Slice { time, .. }) if now + OVERLAP < time.end => ClaimUse::Wait(now + OVERLAP),
+            _ => {
+                // Writers that look for claims rarely get more time after each slice that was in vain.
+                let notice = now.since(since).clamp(CHECK_INTERVAL, MAX_NOTICE);
+                let claim = Claim { notice, length: self.shortest_slice() };
+                ClaimUse::Claim { claim, limit, pause }
+            }
+        }
+    }
+
+    fn claim_of_frequent_writer(&self) -> Claim {
+        let is_crowded = self.slice.as_ref().is_some_and(|slice| slice.wait >= LONG_WAIT);
+        let least = if is_crowded { Duration::ZERO } else { SLICE };
+        Claim { notice: Duration::ZERO, length: self.shortest_slice().max(least) }
+    }
+
+    fn shortest_slice(&self) -> Duration {
+        (self.attempt_time * ATTEMPTS_IN_SLICE).min(MAX_SLICE)
+    }
+
+    /// Returns whether the client looks for the claims of others now.
+    fn is_check_due(&mut self, now: Timestamp) -> bool {
         let ended = self.streak.take_if(|(writes, since)| {
-            !self.is_retry_fresh
-                && *writes >= WRITES_BEFORE_CHECK
-                && now.since(*since) >= CHECK_INTERVAL
+            *writes >= WRITES_BEFORE_CHECK && now.since(*since) >= CHECK_INTERVAL
         });
-        match ended {
-            // A rarer writer would notice a claim only after its update has given up.
-            Some((_, since)) if now.since(since) < DEFAULT_TIMEOUT => ClaimUse::Check,
-            _ => ClaimUse::None,
-        }
+        // A rarer writer would notice a claim only after its update has given up.
+        ended.is_some_and(|(_, since)| now.since(since) < DEFAULT_TIMEOUT)
     }
 }

@@ -1,15 +1,15 @@
 //! [`Flight`]: a request under way, and the updates that wait for its outcome.
 
-use std::{mem, time::Duration};
+use std::time::Duration;
 
 use super::{
-    conflicts::{ClaimUse, MAX_CLAIM},
+    conflicts::{ClaimOutcome, ClaimUse, Slice},
     group::Group,
 };
 use crate::{
-    BackendErrorKind, Key,
+    BackendError, BackendErrorKind,
     key::slot::claim_key,
-    op::{Op, Response},
+    op::{Claim, Op, Response},
     proto::{
         Event, RequestId, StateMachine, Step,
         value::access::{ValueAccess, ValueOutcome},
@@ -18,9 +18,7 @@ use crate::{
     token::random::SplitMix64,
 };
 
-/// The pause between two looks at another client's claim.
-const CLAIM_POLL: Duration = Duration::from_millis(2);
-/// The shortest timeout of a request about the claim. A timeout costs a blocking client its connection.
+/// The shortest timeout of a request about claims. A timeout costs a blocking client its connection.
 const MIN_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A request under way.
@@ -31,22 +29,20 @@ pub(super) struct Flight {
     pub(super) access: ValueAccess,
     /// The updates below this place in the order had begun before the request.
     pub(super) began_before: u64,
-    pub(super) is_claim_refused: bool,
-    claim: ClaimUse,
+    /// The result of the request about claims, if there was one.
+    pub(super) claimed: Option<ClaimOutcome>,
     state: State,
-    /// The end of the time for requests about the claim. The update keeps at least half of its own.
+    /// The end of the wait for a slice. The update keeps at least half of its time.
     claim_until: Timestamp,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 enum State {
-    /// The claim is set or checked at this time.
-    ClaimAt(Timestamp),
-    ClaimInFlight,
+    ClaimDue(ClaimUse),
+    ClaimInFlight(ClaimUse),
+    /// The access begins at this time.
+    AccessAt(Timestamp),
     Access,
-    /// The write has succeeded, and the claim is being released.
-    Releasing(ValueOutcome),
-    Released(ValueOutcome),
 }
 
 impl Flight {
@@ -54,56 +50,53 @@ impl Flight {
         group: Group,
         access: ValueAccess,
         began_before: u64,
-        claim: ClaimUse,
+        claim: Option<ClaimUse>,
         now: Timestamp,
     ) -> Self {
-        let claim_until = now + (group.deadline().since(now) / 2).min(MAX_CLAIM);
-        Self {
-            group,
-            access,
-            began_before,
-            is_claim_refused: false,
-            claim,
-            state: State::ClaimAt(now),
-            claim_until,
-        }
+        let claim_until = now + (group.deadline().since(now) / 2).min(Claim::MAX_AHEAD);
+        let state = claim.map_or(State::Access, State::ClaimDue);
+        Self { group, access, began_before, claimed: None, state, claim_until }
     }
 
     /// Gives up the reply under way as lost, because whoever sent the request has gone.
     pub(super) fn lose_reply(&mut self, now: Timestamp) {
-        self.end_claim_request();
+        self.state = State::Access;
         self.access.lose_reply(now);
     }
 
-    fn end_claim_request(&mut self) {
-        if let State::Releasing(outcome) | State::Released(outcome) =
-            mem::replace(&mut self.state, State::Access)
-        {
-            self.state = State::Released(outcome);
-        }
-    }
-
-    fn claim_key(&self) -> Key {
-        claim_key(&self.access.op().key)
-    }
-
-    /// Sends a request about the claim, whose error concerns no caller.
-    fn send(&self, op: Op, now: Timestamp) -> Step<ValueOutcome, ()> {
-        let timeout = self.claim_until.since(now).max(MIN_TIMEOUT).min(self.access.timeout());
-        Step::Send { id: RequestId(0), channel: (), op, timeout }
-    }
-
-    fn poll_access(&mut self, now: Timestamp) -> (State, Step<ValueOutcome, ()>) {
-        match (self.access.poll(now), &self.claim) {
-            (
-                Step::Done(outcome @ (ValueOutcome::Written(_) | ValueOutcome::Removed)),
-                ClaimUse::Set(token, _) | ClaimUse::Keep(token),
-            ) if now < self.claim_until => {
-                let op = Op::Release { key: self.claim_key(), token: token.clone() };
-                (State::Releasing(outcome), self.send(op, now))
+    /// Takes the reply to a request about claims, whose error concerns no caller.
+    fn on_claim_reply(
+        &mut self,
+        request: ClaimUse,
+        reply: &Result<Response, BackendError>,
+        now: Timestamp,
+    ) -> State {
+        let (outcome, at) = match (request, reply) {
+            // A key with a longer TTL is no claim.
+            (ClaimUse::Check(claim), Ok(Response::Ttl(Some(left))))
+                if *left <= Claim::MAX_AHEAD =>
+            {
+                let (limit, pause) = (Timestamp::NEVER, Duration::ZERO);
+                return State::ClaimDue(ClaimUse::Claim { claim, limit, pause });
             }
-            (step, _) => (State::Access, step),
-        }
+            (ClaimUse::Claim { claim, limit, .. }, &Ok(Response::SliceIn(wait)))
+                if !wait.is_zero() =>
+            {
+                let time = now + wait..now + wait + claim.rounded().length;
+                (ClaimOutcome::Slice(Slice { time, wait }), limit.min(now + wait))
+            }
+            (ClaimUse::Claim { pause, .. }, _) => (without_slice(reply), now + pause),
+            _ => (without_slice(reply), now),
+        };
+        self.claimed = Some(outcome);
+        State::AccessAt(at.min(self.claim_until))
+    }
+}
+
+fn without_slice(reply: &Result<Response, BackendError>) -> ClaimOutcome {
+    match reply.as_ref().map_err(BackendError::kind) {
+        Err(BackendErrorKind::Permission | BackendErrorKind::Unsupported) => ClaimOutcome::Refused,
+        _ => ClaimOutcome::NoSlice,
     }
 }
 
@@ -112,37 +105,36 @@ impl StateMachine for Flight {
     type Channel = ();
 
     fn poll(&mut self, now: Timestamp) -> Step<ValueOutcome, ()> {
-        let has_time = now < self.claim_until;
-        let (state, step) = match (mem::replace(&mut self.state, State::Access), &self.claim) {
-            (State::ClaimAt(at), _) if has_time && now < at => (State::ClaimAt(at), Step::Wait(at)),
-            (State::ClaimAt(_), ClaimUse::Check) if has_time => {
-                (State::ClaimInFlight, self.send(Op::QueryTtl { key: self.claim_key() }, now))
+        match self.state {
+            State::ClaimDue(request) if now < self.claim_until => {
+                let key = || claim_key(&self.access.op().key);
+                let op = match request {
+                    ClaimUse::Check(_) => Op::QueryTtl { key: key() },
+                    ClaimUse::Claim { claim, .. } => Op::Claim(key(), claim),
+                    ClaimUse::Wait(until) => {
+                        self.state = State::AccessAt(until.min(self.claim_until));
+                        return self.poll(now);
+                    }
+                };
+                self.state = State::ClaimInFlight(request);
+                let timeout = self.claim_until.since(now).max(MIN_TIMEOUT);
+                let timeout = timeout.min(self.access.timeout());
+                Step::Send { id: RequestId(0), channel: (), op, timeout }
             }
-            (State::ClaimAt(_), ClaimUse::Set(token, ttl)) if has_time => {
-                let op = Op::Acquire { key: self.claim_key(), token: token.clone(), ttl: *ttl };
-                (State::ClaimInFlight, self.send(op, now))
+            State::ClaimInFlight(_) => Step::Wait(Timestamp::NEVER),
+            State::AccessAt(at) if now < at => Step::Wait(at),
+            State::ClaimDue(_) | State::AccessAt(_) | State::Access => {
+                self.state = State::Access;
+                self.access.poll(now)
             }
-            (State::ClaimAt(_) | State::Access, _) => self.poll_access(now),
-            (State::Released(outcome), _) => (State::Access, Step::Done(outcome)),
-            (waiting, _) => (waiting, Step::Wait(Timestamp::NEVER)),
-        };
-        self.state = state;
-        step
+        }
     }
 
     fn handle(&mut self, event: Event, now: Timestamp) {
-        match (&self.state, &event) {
+        match (self.state, &event) {
             (State::Access, _) => self.access.handle(event, now),
-            // A key with a longer TTL is no claim.
-            (State::ClaimInFlight, Event::Reply(_, Ok(Response::Ttl(Some(left)))))
-                if *left <= MAX_CLAIM =>
-            {
-                self.state = State::ClaimAt(now + CLAIM_POLL);
-            }
-            (_, Event::Reply(_, reply)) => {
-                self.is_claim_refused |=
-                    reply.as_ref().is_err_and(|error| error.kind() == BackendErrorKind::Permission);
-                self.end_claim_request();
+            (State::ClaimInFlight(request), Event::Reply(_, reply)) => {
+                self.state = self.on_claim_reply(request, reply, now);
             }
             _ => {}
         }

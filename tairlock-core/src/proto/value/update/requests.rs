@@ -3,7 +3,6 @@
 use std::{mem, sync::Arc};
 
 use super::{
-    conflicts::ClaimUse,
     flight::{Flight, Sender},
     group::{Caller, Group, GroupOutcome},
     queue::{Failure, MAX_DELAY, UpdateQueue},
@@ -144,11 +143,8 @@ impl UpdateQueue {
     ) {
         let op = ValueOp { key: key.clone(), action };
         let access = ValueAccess::new(op, sender.timeout, deadline, sender.random.next(), now);
-        let claim = if group.has_changes {
-            self.conflicts.claim_use(group.oldest(), &mut sender.random, now)
-        } else {
-            ClaimUse::None
-        };
+        let claim =
+            group.has_changes.then(|| self.conflicts.claim_use(group.oldest(), now)).flatten();
         self.flight = Some(Flight::new(group, access, self.next_sequence, claim, now));
     }
 
@@ -162,11 +158,12 @@ impl UpdateQueue {
 
     /// Takes the outcome of the request under way.
     pub(super) fn settle(&mut self, outcome: ValueOutcome, sender: &mut Sender, now: Timestamp) {
-        let Some(Flight { group, access, began_before, is_claim_refused, .. }) = self.flight.take()
-        else {
+        let Some(Flight { group, access, began_before, claimed, .. }) = self.flight.take() else {
             return;
         };
-        self.conflicts.is_claim_refused |= is_claim_refused;
+        if let Some(claimed) = claimed {
+            self.conflicts.on_claimed(claimed);
+        }
         match outcome {
             ValueOutcome::Written(_) | ValueOutcome::Removed => {
                 self.confirm(outcome.known(access.op()), began_before);
