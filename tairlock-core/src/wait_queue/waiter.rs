@@ -1,13 +1,6 @@
 //! [`TicketView`]: what a waiter's state machine tells the queue, and learns from it.
 
-use std::{
-    fmt,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 use event_listener::{Event, EventListener};
 
@@ -18,7 +11,11 @@ use super::{
 use crate::{
     BackendError, Key,
     op::{QueueEvent, WaiterId},
-    sync::{Mutex, lock_ignoring_poison},
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+        lock_ignoring_poison,
+    },
     time::Timestamp,
 };
 

@@ -13,6 +13,8 @@ mod outages;
 #[cfg(not(miri))]
 mod properties;
 mod queue_hints;
+#[cfg(tairlock_shuttle)]
+mod schedules;
 mod server_queue;
 mod together;
 mod transfer;
