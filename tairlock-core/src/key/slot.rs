@@ -39,7 +39,7 @@ pub fn waiters_key(key: &Key) -> Key {
     companion_key(key, "waiters")
 }
 
-/// Returns the key by which an update that keeps losing asks other writers of the value to wait.
+/// Returns the key at which the writers of a busy value claim slices of time.
 #[must_use]
 pub fn claim_key(key: &Key) -> Key {
     companion_key(key, "claim")

@@ -2,6 +2,7 @@
 
 mod auto_pipeline;
 mod cancel_safety;
+mod claims;
 mod commands;
 mod confirm;
 mod connect;

@@ -10,7 +10,7 @@ use redis::{
 use tairlock_core::{
     dialect::{self, Batch, Reply},
     redis::{
-        address, command, connect_error, pipeline, refuses_hello, reply, resp2, speaks_resp3,
+        address, connect_error, pipeline, refuses_hello, reply, resp2, speaks_resp3,
         without_lib_name,
     },
 };
@@ -48,10 +48,6 @@ impl RawConnection {
 
     /// Sends `batch`, and returns a reply for each of its commands.
     pub(crate) async fn send_batch(&self, batch: Batch) -> RedisResult<Vec<Reply>> {
-        if let (Self::Multiplexed(connection), [only]) = (self, batch.as_slice()) {
-            let value = connection.clone().send_packed_command(&command(only)).await?;
-            return Ok(vec![reply(value)]);
-        }
         let (pipeline, count) = (pipeline(&batch), batch.len());
         let values = match self {
             Self::Multiplexed(connection) => {
