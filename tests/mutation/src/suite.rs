@@ -1,0 +1,104 @@
+//! The suites that mutants are run against, from the cheapest level on.
+
+use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
+
+/// A group of suites. Only the survivors of a level go on to the next.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
+pub(crate) enum Level {
+    /// The core's unit tests.
+    Unit,
+    /// The simulations, and the drivers on the embedded store.
+    Memory,
+    /// The tests on real servers.
+    Servers,
+}
+
+/// Tests of one target of cargo.
+pub(crate) struct Suite {
+    pub(crate) level: Level,
+    pub(crate) target: &'static str,
+    /// The beginnings of the names of its tests; all tests if empty.
+    pub(crate) prefixes: &'static [&'static str],
+    pub(crate) environment: &'static [(&'static str, &'static str)],
+    /// The output of a failure that only the smaller `environment` causes.
+    pub(crate) harmless: Option<&'static str>,
+    /// The folders whose mutants meet the broadest of these tests, whatever the budget is.
+    pub(crate) folders: &'static [&'static str],
+}
+
+const fn all(level: Level, target: &'static str) -> Suite {
+    Suite { level, target, prefixes: &[], environment: &[], harmless: None, folders: &[] }
+}
+
+pub(crate) const UNIT: Suite = Suite {
+    // The same cases in each run, and no time spent on making a failure readable.
+    environment: &[
+        ("PROPTEST_RNG_SEED", "1"),
+        ("PROPTEST_MAX_SHRINK_ITERS", "0"),
+        ("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1"),
+    ],
+    ..all(Level::Unit, "tairlock_core")
+};
+
+/// Parts of the names of tests that another runtime repeats: the core is the same in each.
+pub(crate) const REPEATS: [&str; 2] = ["smol::", "async_std::"];
+
+static SUITES: &[Suite] = &[
+    UNIT,
+    Suite {
+        prefixes: &["every_guarantee", "quorum::every_guarantee"],
+        environment: &[("TAIRLOCK_SEEDS", "24")],
+        harmless: Some("much never happened"),
+        folders: &["proto/", "wait_queue/", "lease/"],
+        ..all(Level::Memory, "sim")
+    },
+    Suite {
+        prefixes: &["memory / tokio", "memory / blocking"],
+        ..all(Level::Memory, "conformance")
+    },
+    all(Level::Memory, "testing"),
+    all(Level::Memory, "macros"),
+    Suite {
+        environment: &[("TAIRLOCK_SEED", "1"), ("TAIRLOCK_SEQUENCES", "100")],
+        folders: &["dialect/", "memory/"],
+        ..all(Level::Servers, "differential")
+    },
+    Suite {
+        prefixes: &["redis 7.0 / tokio", "quorum of redis 7.0 / tokio"],
+        ..all(Level::Servers, "conformance")
+    },
+    all(Level::Servers, "servers"),
+    all(Level::Servers, "updates"),
+    all(Level::Servers, "observability"),
+    all(Level::Servers, "confirmation"),
+    all(Level::Servers, "not_acquired"),
+    all(Level::Servers, "deployments"),
+    all(Level::Servers, "cli"),
+];
+
+impl Level {
+    pub(crate) const ALL: [Self; 3] = [Self::Unit, Self::Memory, Self::Servers];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Unit => "unit",
+            Self::Memory => "memory",
+            Self::Servers => "servers",
+        }
+    }
+
+    pub(crate) fn suites(self) -> impl Iterator<Item = &'static Suite> {
+        SUITES.iter().filter(move |suite| suite.level == self)
+    }
+
+    /// Returns the arguments of `cargo test` that build the level.
+    pub(crate) fn targets(self) -> Vec<&'static str> {
+        if self == Self::Unit {
+            return vec!["-p", "tairlock-core", "--lib"];
+        }
+        // Both levels name both packages, so that they share one build of the dependencies.
+        let targets = self.suites().flat_map(|suite| ["--test", suite.target]);
+        ["-p", "tairlock-tests", "-p", "tairlock-cli"].into_iter().chain(targets).collect()
+    }
+}
