@@ -28,6 +28,11 @@ if held == own and rest == '0' then
       if type(received) == 'number' and received > 0 then
         call('SET', lock, token, 'PX', ttl)
         return 2
+      elseif type(received) == 'table' then
+        -- This user may not publish. Further waiters keep their places.
+        call('DEL', lock)
+        call('HDEL', waiters, 'since')
+        return 1
       end
     end
   end

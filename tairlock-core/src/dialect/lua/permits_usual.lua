@@ -9,7 +9,21 @@ if rest == '0' and not values.err and values[1] and values[2] then
   if now < tonumber(next_end) then
     used = used - string.match(values[2], '^%d+')
     local token = pcall('ZRANGE', queue, '0', '0')[1]
-    if not token then
+    local record = token and pcall('HMGET', waiters, token)[1]
+    local refreshed, lifetime, id, command, ttl, count, channel
+    if record then
+      refreshed, lifetime, id, command, ttl, count, channel =
+        string.match(record, '^(%d+) (%d+) (%x+) +(%u+) 0*(%d+) 0+ 0*(%d+) (.*)')
+    end
+    local received
+    if count and used + count == tonumber(total) and now - refreshed <= tonumber(lifetime) then
+      -- In the order of `hand_over`.
+      call('ZREM', queue, token)
+      call('HDEL', waiters, token)
+      received = pcall(command, channel, 'granted 0 ' .. id .. ' ' .. lock)
+    end
+    -- If this user may not publish, further waiters keep their places.
+    if not token or type(received) == 'table' then
       if used == 0 then
         call('DEL', lock)
       else
@@ -17,22 +31,13 @@ if rest == '0' and not values.err and values[1] and values[2] then
         call('HSET', lock, 'state', string.format('%s %d %s', lock_kind, used, next_end))
       end
       return 1
-    end
-    local refreshed, lifetime, id, command, ttl, count, channel =
-      string.match(pcall('HMGET', waiters, token)[1] or '', '^(%d+) (%d+) (%x+) +(%u+) 0*(%d+) 0+ 0*(%d+) (.*)')
-    if count and used + count == tonumber(total) and now - refreshed <= tonumber(lifetime) then
-      -- In the order of `hand_over`.
-      call('ZREM', queue, token)
-      call('HDEL', waiters, token)
-      local received = pcall(command, channel, 'granted 0 ' .. id .. ' ' .. lock)
-      if type(received) == 'number' and received > 0 then
-        local ends = now + ttl * 1000
-        call('HDEL', lock, own)
-        call('HSET', lock, 'state', string.format('%s %s %d', lock_kind, total, math.min(ends, next_end)),
-          token, string.format('%s %d', count, ends))
-        if call('PTTL', lock) < tonumber(ttl) then call('PEXPIRE', lock, ttl) end
-        return 2
-      end
+    elseif received and received > 0 then
+      local ends = now + ttl * 1000
+      call('HDEL', lock, own)
+      call('HSET', lock, 'state', string.format('%s %s %d', lock_kind, total, math.min(ends, next_end)),
+        token, string.format('%s %d', count, ends))
+      if call('PTTL', lock) < tonumber(ttl) then call('PEXPIRE', lock, ttl) end
+      return 2
     end
   end
 end

@@ -224,11 +224,11 @@ impl Connector {
         options: CallOptions,
         timeout: Duration,
     ) -> Result<Response, BackendError> {
-        let connecting = (!self.is_open(slot)).then(Instant::now);
+        let began = Instant::now();
         let open = self.open(slot, op.connect_timeout(timeout), options.awaits_backoff)?;
-        let now = Instant::now();
-        let remaining = connecting.map_or(timeout, |began| timeout.saturating_sub(now - began));
-        let idle = now - open.last_used;
+        // A new connection last worked when it was opened.
+        let remaining = timeout.saturating_sub(open.last_used.saturating_duration_since(began));
+        let idle = began.saturating_duration_since(open.last_used);
         let OpenConnection { connection, capabilities, socket_timeout, .. } = &mut *open;
         let mut session = Session::new(connection, socket_timeout);
         if let Err(error) = session.check_idle(op, idle, remaining) {

@@ -6,6 +6,7 @@ mod lasting_error_after_limit_of_clients;
 mod lease_without_its_thread;
 mod lock_kept_by_unpolled_waiter;
 mod permit_granted_but_not_stored;
+mod places_lost_without_publish;
 mod resize_undone_by_late_release;
 mod update_starved_by_nearer_client;
 mod write_reported_as_not_executed;

@@ -9,6 +9,8 @@ struct Writer {
     update: Driven,
     random: SplitMix64,
     round_trip: Duration,
+    /// The time that a computation takes.
+    work: Duration,
     /// The time of its next step, and the reply that arrives then.
     due: Timestamp,
     reply: Option<Event>,
@@ -19,7 +21,16 @@ impl Writer {
     fn new(round_trip: Duration, seed: u64) -> Self {
         let (entry, mut random) = (entry(CachedValue::Unknown), SplitMix64(seed).fork());
         let update = Driven::new(&entry, &request(), random.next(), at(0));
-        Self { entry, update, random, round_trip, due: at(0), reply: None, commits: 0 }
+        Self {
+            entry,
+            update,
+            random,
+            round_trip,
+            work: Duration::ZERO,
+            due: at(0),
+            reply: None,
+            commits: 0,
+        }
     }
 
     fn step(&mut self, server: &mut Server) {
@@ -32,6 +43,7 @@ impl Writer {
             Step::Wait(until) => self.due = until,
             Step::Done(UpdateStep::Compute(copy)) => {
                 self.update.computed(Change::Write(bytes(&(parse(copy.as_ref()) + 1).to_string())));
+                self.due = now + self.work;
             }
             Step::Done(UpdateStep::Committed) => {
                 self.commits += 1;
@@ -68,6 +80,29 @@ fn distant_writers_are_not_starved() {
             race(&mut writers, &mut Server::default(), 3);
         }
     }
+}
+
+#[test]
+fn slow_update_commits_beside_nonstop_writers() {
+    for (fast, round_trip, work) in
+        [(1, 1, 100), (1, 1, 300), (2, 1, 300), (3, 1, 260), (2, 150, 0)]
+    {
+        let mut writers: Vec<_> = (0..fast).map(|seed| Writer::new(ms(1) / 5, seed)).collect();
+        writers.push(Writer { work: ms(work), ..Writer::new(ms(round_trip), 9) });
+        race(&mut writers, &mut Server::default(), 4);
+    }
+}
+
+#[test]
+fn slice_of_a_slow_update_ends_soon_after_it() {
+    let mut server = Server::default();
+    let mut writers =
+        [Writer::new(ms(1) / 5, 1), Writer { work: ms(100), ..Writer::new(ms(1), 2) }];
+    race(&mut writers, &mut server, 1);
+    let (committed, commits) = (writers[1].due, writers[0].commits);
+    race(&mut writers[..1], &mut server, commits + 1);
+    let idle = writers[0].due.since(committed);
+    assert!(idle <= ms(35), "{idle:?}");
 }
 
 #[test]
@@ -152,9 +187,9 @@ fn update_dropped_behind_a_claim_is_not_written() {
     let (mut dropped, mut kept) = (client.update(&request()), client.update(&request()));
     client.append(&mut dropped, "a", at(50));
     client.append(&mut kept, "b", at(50));
-    assert_eq!(run(client.commit.as_mut().unwrap(), &mut server, at(50)), Err(at(100)));
+    assert_eq!(run(client.commit.as_mut().unwrap(), &mut server, at(50)), Err(at(70)));
     drop(dropped);
-    client.commit(&mut server, at(100));
+    client.commit(&mut server, at(70));
     assert_eq!(client::text(&mut server), "32");
-    assert_eq!(client.append(&mut kept, "b", at(100)), "32");
+    assert_eq!(client.append(&mut kept, "b", at(70)), "32");
 }

@@ -25,10 +25,10 @@ const NONSTOP_UPDATES: u32 = 4;
 const SLICE: Duration = Duration::from_millis(4);
 /// The wait for a slice from which slices are as short as they can be, so that more clients get one.
 const LONG_WAIT: Duration = Duration::from_millis(500);
-/// The number of attempts that fit into every slice. The first is stale, and may meet the last write of another slice.
-const ATTEMPTS_IN_SLICE: u32 = 3;
-const MAX_SLICE: Duration = Duration::from_millis(250);
-/// The longest time that frequent writers get to notice a claim.
+/// The longest slice. It leaves room for those of other clients.
+const MAX_SLICE: Duration = Duration::from_millis(900);
+/// The first and the longest time that frequent writers get to notice a claim.
+const FIRST_NOTICE: Duration = Duration::from_millis(20);
 const MAX_NOTICE: Duration = Duration::from_millis(500);
 /// The pause after conflicts in the client's own slice: the last one may end a little late.
 const OVERLAP: Duration = Duration::from_micros(500);
@@ -43,8 +43,9 @@ pub(super) struct Conflicts {
     pauses: Option<ConflictPauses>,
     /// The time of the last conflict, if the next write follows it at once. A request ahead of that would make it stale.
     fresh_since: Option<Timestamp>,
-    /// The time that the last attempt took which followed its conflict at once: the computation and a round trip.
+    /// The time that the last such attempt took, and the part of it that was computation.
     attempt_time: Duration,
+    compute_time: Duration,
     /// Whether the server refuses requests about claims, for example by the user's ACL.
     is_claim_refused: bool,
     loser: Option<Loser>,
@@ -68,12 +69,21 @@ pub(super) struct Slice {
     pub(super) wait: Duration,
 }
 
+impl Slice {
+    /// Returns the time of a write that is wanted `at` some time. It waits for the slice if its attempts could last into that.
+    pub(super) fn write_time(&self, at: Timestamp) -> Timestamp {
+        let Range { start, end } = self.time;
+        if at + end.since(start) * 2 < start { at } else { start }
+    }
+}
+
 /// The oldest update of the last write that met a conflict.
 #[derive(Debug)]
 struct Loser {
     sequence: u64,
     conflicts: u32,
-    since: Timestamp,
+    /// The number of slices that it has claimed.
+    claims: u32,
 }
 
 /// The step that precedes a write.
@@ -112,6 +122,8 @@ impl Conflicts {
     }
 
     /// Records a conflict of a write whose oldest update is `sequence`, and returns the pause before the next write.
+    ///
+    /// If the pause [is deferred](Self::is_pause_deferred), the updates compute at once, and their write waits.
     pub(super) fn on_conflict(
         &mut self,
         sequence: u64,
@@ -119,7 +131,7 @@ impl Conflicts {
         now: Timestamp,
     ) -> Duration {
         self.end_attempt(now);
-        let loser = self.loser.get_or_insert(Loser { sequence, conflicts: 0, since: now });
+        let loser = self.loser.get_or_insert(Loser { sequence, conflicts: 0, claims: 0 });
         loser.conflicts += 1;
         let needs_slice =
             loser.conflicts >= CONFLICTS_BEFORE_CLAIM || self.is_nonstop() && self.slice.is_some();
@@ -129,9 +141,12 @@ impl Conflicts {
             self.fresh_since = Some(now);
         } else if needs_slice && !self.is_claim_refused {
             self.deferred_pause = Some(pause);
-            return Duration::ZERO;
         }
         pause
+    }
+
+    pub(super) const fn is_pause_deferred(&self) -> bool {
+        self.deferred_pause.is_some()
     }
 
     const fn is_nonstop(&self) -> bool {
@@ -150,7 +165,11 @@ impl Conflicts {
             // The loser has ended without a commit.
             (self.fresh_since, self.deferred_pause) = (None, None);
         }
-        if self.is_claim_refused || self.fresh_since.is_some() {
+        if let Some(since) = self.fresh_since {
+            self.compute_time = now.since(since);
+            return None;
+        }
+        if self.is_claim_refused {
             return None;
         }
         if let Some(pause) = self.deferred_pause.take() {
@@ -175,19 +194,22 @@ impl Conflicts {
     }
 
     /// Returns the step of an update that keeps losing. Other clients may need no slices, so it still tries after `pause`.
-    fn instead_of(&self, pause: Duration, now: Timestamp) -> ClaimUse {
-        let (conflicts, since) =
-            self.loser.as_ref().map_or((0, now), |of| (of.conflicts, of.since));
-        let waits = self.is_nonstop() || conflicts >= CONFLICTS_BEFORE_WAIT;
+    fn instead_of(&mut self, pause: Duration, now: Timestamp) -> ClaimUse {
+        let (is_nonstop, shortest) = (self.is_nonstop(), self.shortest_slice());
+        let Some(loser) = &mut self.loser else { return ClaimUse::Wait(now + pause) };
+        let waits = is_nonstop || loser.conflicts >= CONFLICTS_BEFORE_WAIT;
         let limit = if waits { Timestamp::NEVER } else { now + pause };
         match &self.slice {
-            Some(Slice { time, .. }) if now < time.start => ClaimUse::Wait(time.start.min(limit)),
-            Some(Slice { time, .. }) if now + OVERLAP < time.end => ClaimUse::Wait(now + OVERLAP),
+            Some(slice) if now < slice.time.start => ClaimUse::Wait(slice.write_time(limit)),
+            Some(slice) if now + OVERLAP < slice.time.end => ClaimUse::Wait(now + OVERLAP),
             _ => {
-                // Writers that look for claims rarely get more time after each slice that was in vain.
-                let notice = now.since(since).clamp(CHECK_INTERVAL, MAX_NOTICE);
-                let claim = Claim { notice, length: self.shortest_slice() };
-                ClaimUse::Claim { claim, limit, pause }
+                // The last slices were too short, or a writer that rarely looks for claims has missed them.
+                let growth = 1 << loser.claims.min(3);
+                loser.claims += 1;
+                let length = (shortest * growth).min(MAX_SLICE);
+                let room = Claim::MAX_AHEAD - length - FIRST_NOTICE;
+                let notice = (FIRST_NOTICE * growth * growth).min(MAX_NOTICE).min(room);
+                ClaimUse::Claim { claim: Claim { notice, length }, limit, pause }
             }
         }
     }
@@ -198,8 +220,10 @@ impl Conflicts {
         Claim { notice: Duration::ZERO, length: self.shortest_slice().max(least) }
     }
 
+    /// Returns the time for a stale write and an attempt, and a quarter more.
     fn shortest_slice(&self) -> Duration {
-        (self.attempt_time * ATTEMPTS_IN_SLICE).min(MAX_SLICE)
+        let needed = (self.attempt_time * 2).saturating_sub(self.compute_time);
+        (needed * 5 / 4).min(MAX_SLICE)
     }
 
     /// Returns whether the client looks for the claims of others now.

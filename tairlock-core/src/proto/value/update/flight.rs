@@ -20,6 +20,8 @@ use crate::{
 
 /// The shortest timeout of a request about claims. A timeout costs a blocking client its connection.
 const MIN_TIMEOUT: Duration = Duration::from_millis(100);
+/// The longest sleep of a write that waits for its slice. Nothing wakes it if the client is closed, or an update is dropped.
+const MAX_SLEEP: Duration = Duration::from_millis(20);
 
 /// A request under way.
 #[derive(Debug)]
@@ -83,7 +85,9 @@ impl Flight {
                 if !wait.is_zero() =>
             {
                 let time = now + wait..now + wait + claim.rounded().length;
-                (ClaimOutcome::Slice(Slice { time, wait }), limit.min(now + wait))
+                let slice = Slice { time, wait };
+                let at = slice.write_time(limit);
+                (ClaimOutcome::Slice(slice), at)
             }
             (ClaimUse::Claim { pause, .. }, _) => (without_slice(reply), now + pause),
             _ => (without_slice(reply), now),
@@ -122,7 +126,7 @@ impl StateMachine for Flight {
                 Step::Send { id: RequestId(0), channel: (), op, timeout }
             }
             State::ClaimInFlight(_) => Step::Wait(Timestamp::NEVER),
-            State::AccessAt(at) if now < at => Step::Wait(at),
+            State::AccessAt(at) if now < at => Step::Wait(at.min(now + MAX_SLEEP)),
             State::ClaimDue(_) | State::AccessAt(_) | State::Access => {
                 self.state = State::Access;
                 self.access.poll(now)

@@ -184,7 +184,8 @@ impl UpdateQueue {
             ValueOutcome::Conflict(found) => {
                 let again =
                     now + self.conflicts.on_conflict(group.oldest(), &mut sender.random, now);
-                self.paused_until = (again > now).then_some(again);
+                let pauses = again > now && !self.conflicts.is_pause_deferred();
+                self.paused_until = pauses.then_some(again);
                 self.run_again(group, GroupOutcome::Conflict(again));
                 self.replace(found.clone().into());
                 self.confirm(found.into(), began_before);
