@@ -324,7 +324,7 @@ mod tests {
             looks.count()
         };
         assert_eq!(looks(1, false), 24);
-        assert_eq!(looks(30, false), 0);
+        assert_eq!(looks(20, false), 0);
         assert_eq!(looks(30, true), 100);
     }
 
@@ -358,6 +358,18 @@ mod tests {
         contention.record_win(start);
         assert!(contention.mean_slot(start) < LONGEST_SLOT / 2);
         assert!(!contention.is_contended(start + ms(3_000)));
+    }
+
+    #[test]
+    fn mean_slot_at_a_threshold_has_reached_it() {
+        let (mut random, now) = (SplitMix64(1), Timestamp::from_nanos(1 << 40));
+        let met = Contention { met: Some(now), released: Some(now), ..Contention::default() };
+        let low = Contention { slot: (MIN_SLOT, now), ..met };
+        assert!(!low.draw_slot(&mut random, 0, now).is_zero());
+        let mut high = Contention { slot: (HIGH_CONTENTION, now), ..met };
+        assert!(matches!(high.first_attempt(true, &mut random, now), StartDelay::Delay(_)));
+        high.record_unclaimed_yield(now);
+        assert_eq!(high.mean_slot(now), HIGH_CONTENTION);
     }
 
     #[test]

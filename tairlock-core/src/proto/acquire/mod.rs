@@ -6,6 +6,8 @@ mod queue_entry;
 mod replies;
 mod server_queue;
 mod state;
+#[cfg(test)]
+mod tests;
 pub mod together;
 mod tokens;
 mod transfer;

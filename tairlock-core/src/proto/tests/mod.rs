@@ -12,6 +12,7 @@ mod lease_manager;
 mod outages;
 #[cfg(not(miri))]
 mod properties;
+mod queue_entry;
 mod queue_hints;
 #[cfg(tairlock_shuttle)]
 mod schedules;
@@ -19,6 +20,7 @@ mod server_queue;
 mod together;
 mod transfer;
 mod unpolled;
+mod waiting;
 mod watch;
 
 use std::{sync::Arc, time::Duration};

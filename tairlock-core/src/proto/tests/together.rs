@@ -97,3 +97,10 @@ fn lost_reply_is_resolved_by_each_lock_itself() {
         assert_eq!(sent, at(0), "the lease began with the lost reply");
     }
 }
+
+#[test]
+fn confirmed_lock_is_attempted_by_itself() {
+    let mut machine = acquire(&request(10_000, 0).confirm(Confirm::replicas(1)), at(0));
+    assert!(!Together::default().add(&mut machine, at(0)));
+    assert!(matches!(machine.poll(at(0)), Step::Send { op: Op::Confirmed(_), .. }));
+}

@@ -191,6 +191,26 @@ fn waiter_whose_time_is_over_leaves_its_place_to_the_next_one() {
     assert_eq!(next.orphaned_tokens(), [token("first")], "it would have to leave the queue");
 }
 
+#[test]
+fn transferred_place_keeps_the_start_of_its_lease() {
+    let [(ticket, first), (_next_ticket, mut next)] = waiters(&Arc::default());
+    assert_eq!(first.orphaned_tokens(), []);
+    drop((ticket, first));
+    next.handle(Event::QueueHead, at(10));
+    let event = QueueEvent::HandedOver { fence: None };
+    let step = next.advance(Some(Event::Queue(WaiterId::new(&token("first")), event)), at(10));
+    let Step::Done(AcquireOutcome::Granted(facts)) = step else { panic!("{step:?}") };
+    assert_eq!(facts.sent, at(0));
+}
+
+/// The refresh could arrive later, and acquire the lock with a token that is no longer in use.
+#[test]
+fn place_with_a_refresh_in_flight_is_given_up() {
+    let [(_ticket, mut first), _next] = waiters(&Arc::default());
+    assert!(matches!(first.poll(at(1_000)), Step::Send { op: Op::Enter(_), .. }));
+    assert_eq!(first.orphaned_tokens(), [token("first")]);
+}
+
 /// `Client::force_release` promises that a guard of the same client learns of it at once.
 #[test]
 fn force_released_lease_under_way_is_not_taken() {
