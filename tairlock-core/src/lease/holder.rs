@@ -177,6 +177,7 @@ mod tests {
             let held = holder(value);
             assert_eq!((held.foreign(), held.label(), held.since()), (Some(text), None, None));
         }
+        assert_eq!(holder(&[b'x'; SHOWN]).foreign(), Some(&*"x".repeat(SHOWN)), "it is whole");
         let long = holder(&[b'x'; 70_000]);
         assert!(long.foreign().unwrap().ends_with("x… (70000 bytes)"));
         let never = holder(format!("me@{}/{unique}", u64::MAX).as_bytes());

@@ -105,3 +105,51 @@ fn unexpected(
     );
     Error::Backend { key: Some(options.key.clone()), operation, error }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::{
+        Key, Permits,
+        op::{KeyState, PermitHolder},
+    };
+
+    const KIND: LockKind = LockKind::Semaphore { permits: 8 };
+
+    fn semaphore() -> LockOptions {
+        let permits = Some(Permits::of_semaphore(8, 1));
+        LockOptions { permits, ..LockOptions::new(Key::new("k").unwrap()) }
+    }
+
+    fn inspect(reply: Response) -> Result<Holders, Error> {
+        Holders::from_reply(&semaphore(), Ok(reply), |token| token.as_bytes() == b"me")
+    }
+
+    #[test]
+    fn holders_show_permits_times_and_waiters() {
+        let ttl = Some(Duration::from_secs(1));
+        let holders = [("me", 2), ("other", 3)].map(|(name, permits)| PermitHolder {
+            state: KeyState { token: Token::from_bytes(name), ttl },
+            permits,
+        });
+        let reply = PermitHolders { kind: KIND, waiting: 4, holders: holders.into() };
+        let all = inspect(Response::Holders(reply)).unwrap();
+        assert_eq!((all.len(), all.is_empty(), all.waiting()), (2, false, 4));
+        let shown = |holder: &Holder| (holder.is_own(), holder.permits(), holder.remaining());
+        let shown: Vec<_> = (&all).into_iter().map(shown).collect();
+        assert_eq!(shown, [(true, 2, ttl), (false, 3, ttl)]);
+        assert!(inspect(Response::KeyMissing).unwrap().is_empty());
+    }
+
+    #[test]
+    fn lock_of_another_kind_is_an_error() {
+        let kind = LockKind::ReadWrite;
+        let reply = Response::Holders(PermitHolders { kind, waiting: 0, holders: Vec::new() });
+        let resized = on_resized(&semaphore(), Ok(Response::OtherKind(kind)));
+        for error in [inspect(reply).unwrap_err(), resized.unwrap_err()] {
+            assert!(matches!(error, Error::OtherKind { wanted: KIND, found, .. } if found == kind));
+        }
+    }
+}

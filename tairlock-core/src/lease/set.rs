@@ -296,4 +296,22 @@ mod tests {
             matches!(error, Error::TimedOut { waited, .. } if waited == Duration::from_secs(5))
         );
     }
+
+    #[test]
+    fn busy_lock_without_a_wait_stays_busy() {
+        let at_once = options("b", None).map(|lock| LockOptions { wait: Duration::ZERO, ..lock });
+        let (all, now) =
+            (LockSet::new([options("a", None), at_once]).unwrap(), Timestamp::default());
+        let busy = Error::Busy { key: Key::new("b").unwrap(), kind: LockKind::Exclusive };
+        assert!(matches!(all.map_error(busy, now, now), Error::Busy { .. }));
+    }
+
+    #[test]
+    fn remaining_locks_keep_max_hold_but_no_min_hold() {
+        let (min, max) = (Some(Duration::from_secs(1)), Some(Duration::from_secs(60)));
+        let hold = HoldLimits { min, max };
+        let all = LockSet::new([options("a", None).map(|lock| LockOptions { hold, ..lock })]);
+        let now = Timestamp::default();
+        assert_eq!(all.unwrap().remaining(0, now, now)[0].hold, HoldLimits { min: None, max });
+    }
 }

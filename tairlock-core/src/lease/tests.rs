@@ -1,7 +1,12 @@
 //! Tests of a lease's states.
 
-use super::*;
-use crate::time::{self, Sleep};
+use super::{extension::Extension, *};
+use crate::{
+    BackendErrorKind, Error, Permits,
+    memory::Store,
+    op::{Op, QueueEntry},
+    time::{self, Sleep},
+};
 
 fn at(ms: u64) -> Timestamp {
     Timestamp::from_nanos(ms * 1_000_000)
@@ -67,4 +72,88 @@ fn wait_lost_returns_on_loss() {
     lease.mark_lost(LossReason::HeldByOther, &mut notices);
     notices.deliver();
     assert_eq!(waiter.join().unwrap(), Some(LossReason::HeldByOther));
+}
+
+#[test]
+fn released_lease_is_lost_only_if_its_client_closed() {
+    for (is_closed, lost) in [(false, Poll::Pending), (true, Poll::Ready(LossReason::KeyMissing))] {
+        let (key, token) = (Key::new("k").unwrap(), Token::from_bytes("t"));
+        let timers = Timers { sleep_until: |_| panic!("it has no end"), ..Timers::default() };
+        let lease = Lease::new(key, token, None, at(100), Timestamp::NEVER, timers, ());
+        if is_closed {
+            lease.mark_closed();
+        }
+        lease.mark_released(&mut Notices::default());
+        let mut cx = Context::from_waker(Waker::noop());
+        assert_eq!(std::pin::pin!(lease.lost()).poll(&mut cx), lost);
+    }
+}
+
+#[test]
+fn wait_lost_returns_by_the_clock_alone() {
+    let (soon, limit) = (|| lease(time::now() + Duration::from_millis(20)), Duration::from_secs(5));
+    assert_eq!(soon().wait_lost(limit), Some(LossReason::Expired));
+    let leases: set::Leases = [lease(Timestamp::NEVER), soon()].into_iter().collect();
+    assert_eq!(leases.wait_lost(limit).map(|(_, reason)| reason), Some(LossReason::Expired));
+}
+
+#[test]
+fn leases_are_found_by_key_and_by_iteration() {
+    let leases: set::Leases = [lease(Timestamp::NEVER)].into_iter().collect();
+    assert!(leases.get("k").is_some() && leases.get("other").is_none());
+    assert_eq!((&leases).into_iter().count(), 1);
+}
+
+#[test]
+fn loss_reason_is_shown_in_words() {
+    assert_eq!(LossReason::HeldByOther.to_string(), "another client holds the lock");
+}
+
+#[test]
+fn extension_returns_the_validity_or_the_error() {
+    let (held, extension) = (lease(time::now() + Duration::from_secs(3_600)), Extension::default());
+    let mut cx = Context::from_waker(Waker::noop());
+    let mut finish = std::pin::pin!(extension.finish(&held));
+    assert!(finish.as_mut().poll(&mut cx).is_pending());
+    extension.end(None);
+    assert!(matches!(finish.poll(&mut cx), Poll::Ready(Ok(left)) if left.as_secs() > 60));
+
+    let failed = Extension::default();
+    failed.end(Some(BackendError::new(BackendErrorKind::Timeout, "no reply")));
+    assert!(matches!(failed.wait(&held), Err(Error::Backend { .. })));
+    assert!(matches!(failed.wait(&lease(at(0))), Err(Error::Lost { .. })));
+    held.mark_released(&mut Notices::default());
+    assert!(matches!(failed.wait(&held), Err(Error::Closed)));
+}
+
+#[test]
+fn downgrade_keeps_a_reader_but_acquires_no_lock() {
+    for is_stored in [true, false] {
+        let key = Key::new("k").unwrap();
+        let token = Token::from_bytes("t").with_permits(Some(Permits::WRITE));
+        let mut store = Store::new();
+        if is_stored {
+            let acquire = Op::Enter(QueueEntry::without_queue(&key, &token, Ttl::DEFAULT, false));
+            store.apply(&acquire, at(0)).unwrap();
+        }
+        let never = Timestamp::NEVER;
+        let lease = Lease::new(key, token, None, never, never, Timers::default(), ());
+        let reply = store.apply(&downgrade::op(&lease, Ttl::DEFAULT), at(1));
+        match downgrade::on_reply(&lease, reply) {
+            Ok(()) if is_stored => assert_eq!(lease.permits(), Some(Permits::READ)),
+            Err(Error::Lost { reason: LossReason::KeyMissing, .. }) if !is_stored => {}
+            other => panic!("stored: {is_stored}: {other:?}"),
+        }
+        assert_eq!(store.is_empty(at(1)), !is_stored);
+    }
+}
+
+#[test]
+fn detached_lease_has_the_fence_and_the_wall_time() {
+    let (key, token, never) = (Key::new("k").unwrap(), Token::from_bytes("t"), Timestamp::NEVER);
+    let lease = Lease::new(key, token, Some(7), never, never, Timers::default(), ());
+    let detached = lease.to_detached(Ttl::DEFAULT, true, None, None, at(0));
+    assert_eq!(detached.fence(), Some(7));
+    // The wall clock may be set meanwhile.
+    assert!(detached.detached_at.abs_diff(time::unix_micros() / 1_000) < 24 * 3_600_000);
 }

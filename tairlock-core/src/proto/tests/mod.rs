@@ -14,9 +14,13 @@ mod outages;
 mod properties;
 mod queue_entry;
 mod queue_hints;
+mod releases;
+mod renewals;
 #[cfg(tairlock_shuttle)]
 mod schedules;
 mod server_queue;
+#[cfg(feature = "test-util")]
+mod test_kit;
 mod together;
 mod transfer;
 mod unpolled;

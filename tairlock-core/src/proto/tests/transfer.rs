@@ -21,12 +21,16 @@ pub(super) struct Fixture {
 
 /// The lock is held since `at(0)` with a TTL of 30 s, and `wanted` by the next caller.
 pub(super) fn fixture(wanted: &LockOptions, hold: HoldLimits) -> Fixture {
+    fixture_with_ttl(30_000, wanted, hold)
+}
+
+fn fixture_with_ttl(ttl: u64, wanted: &LockOptions, hold: HoldLimits) -> Fixture {
     let queue = Arc::new(WaitQueue::default());
     let mut leases = Leases::new();
     leases.manager = LeaseManager::new(LIMIT).with_server_queue(QueueSupport::Full);
     let first = queue.join(&key());
     let holders_place = first.view();
-    let holder = leases.hold_in_turn("k", 30_000, hold, Some(first), at(0));
+    let holder = leases.hold_in_turn("k", ttl, hold, Some(first), at(0));
     let ticket = queue.join(&key());
     let mut next = acquire(wanted, at(1)).with_ticket(Some(ticket.view()));
     assert!(run(&mut next, at(1), |op| panic!("{op:?}")).is_err(), "it waits for the holder");
@@ -90,6 +94,49 @@ fn waiter_that_wants_another_lease_receives_none() {
 fn lease_is_transferred_for_ten_milliseconds_at_most() {
     let mut of = fixture(&request(30_000, 60_000), HoldLimits::default());
     assert!(!of.drop_guard(at(10)), "another client may wait");
+}
+
+#[test]
+fn lease_is_transferred_32_times_at_most() {
+    let wanted = request(30_000, 60_000);
+    let mut of = fixture(&wanted, HoldLimits::default());
+    for _ in 0..32 {
+        assert!(of.drop_guard(at(1)));
+        let Ok(AcquireOutcome::Granted(facts)) = of.poll_next(at(1)) else { panic!() };
+        let (ttl, hold) = (wanted.ttl, wanted.hold);
+        let grant = Grant { key: key(), ttl, renew: true, hold, confirm: None, facts };
+        let ticket = std::mem::replace(&mut of.ticket, of.queue.join(&key()));
+        of.holder = of.leases.manager.register(grant, (), Some(ticket), at(1));
+        of.next = acquire(&wanted, at(1)).with_ticket(Some(of.ticket.view()));
+        assert!(of.poll_next(at(1)).is_err(), "it waits for the holder");
+    }
+    of.leases.manager.release_in_background(&of.holder.0, of.holder.1, at(1));
+    let sends = of.leases.run(at(1), |_| false);
+    assert!(matches!(sends[..], [(_, Op::Leave { .. })]), "{sends:?}");
+    assert!(of.leases.manager.is_idle(), "a lease that was taken is not under way");
+}
+
+/// The lease is valid until `at(14)`.
+#[test]
+fn short_lease_is_transferred_only_in_its_first_half() {
+    let short = || fixture_with_ttl(16, &request(16, 60_000), HoldLimits::default());
+    assert!(!short().drop_guard(at(6)));
+    let mut of = short();
+    assert!(of.drop_guard(at(5)));
+    let sends = of.leases.run(at(13), |_| false);
+    assert!(matches!(sends[..], [(_, Op::Leave { .. })]), "released before its end: {sends:?}");
+}
+
+/// A late renewal could shorten the time of the next holder.
+#[test]
+fn lease_with_unanswered_renewal_is_not_transferred() {
+    for (reply, is_transferred) in [(Response::Renewed, true), (Response::RenewedByMajority, false)]
+    {
+        let mut of = fixture(&request(30_000, 60_000), HoldLimits::default());
+        of.leases.manager.extend(of.holder.1, Ttl::DEFAULT, at(2));
+        run(&mut of.leases.manager, at(2), |_| Ok(reply.clone())).unwrap_err();
+        assert_eq!(of.drop_guard(at(5)), is_transferred);
+    }
 }
 
 #[test]

@@ -1,9 +1,13 @@
 //! Tests of watched leases: another client's change of a held key is noticed at once, and never costs a lease by mistake.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    pin::pin,
+    task::{Context, Waker},
+};
 
 use super::{lease_manager::Leases, *};
-use crate::{LeaseState, LossReason, options::HoldLimits};
+use crate::{LeaseState, LossReason, Permits, options::HoldLimits};
 
 const TTL: u64 = 30_000;
 
@@ -78,6 +82,15 @@ impl Client {
                 Step::Done(()) => return,
             }
         }
+    }
+
+    /// Returns the time of each read, and the number of its keys.
+    fn reads(&self) -> Vec<(Timestamp, usize)> {
+        let read = |(sent, op): &(Timestamp, Op)| match op {
+            Op::InspectBatch(keys) => Some((*sent, keys.len())),
+            _ => None,
+        };
+        self.sent.iter().filter_map(read).collect()
     }
 
     /// Returns the number of reads and of renewals, by key.
@@ -264,4 +277,103 @@ fn at_most_thousand_leases_are_watched() {
     client.sent.clear();
     client.run(at(90_000));
     assert!(client.counts().0 > 1_000, "{:?}", client.counts());
+}
+
+#[test]
+fn watch_begins_after_200_ms_in_batches_of_hundred() {
+    let mut client = Client::new();
+    (0..101).for_each(|nth| _ = client.hold(&format!("k{nth}"), TTL));
+    client.run(at(1_000));
+    assert_eq!(client.reads(), [(at(200), 100), (at(200), 1)]);
+}
+
+#[test]
+fn short_unrenewed_or_shared_lease_is_not_watched() {
+    for (ttl, renew, permits) in
+        [(300, true, None), (TTL, false, None), (TTL, true, Some(Permits::READ))]
+    {
+        let mut client = Client::new();
+        let mut grant = Grant { renew, ..client.leases.granted("k", ttl, at(0)) };
+        grant.facts.token = grant.facts.token.with_permits(permits);
+        client.leases.manager.register(grant, (), None, at(0));
+        client.run(at(1_000));
+        assert_eq!(client.reads(), [], "{ttl} {renew} {permits:?}");
+    }
+}
+
+#[test]
+fn unreported_renewal_causes_a_read_after_the_next() {
+    let mut client = Client::new();
+    client.hold("k", TTL);
+    client.run(at(15_000));
+    client.is_deaf = true;
+    client.run(at(35_000));
+    assert_eq!(client.reads(), [(at(200), 1), (at(10_000), 1), (at(30_000), 1)]);
+}
+
+#[test]
+fn pause_after_a_failure_is_reset_by_a_quiet_minute() {
+    let mut client = Client::new();
+    client.hold("k", TTL);
+    client.run_with(at(100_000), |_| Err(lost_reply()));
+    client.run(at(305_000));
+    client.sent.clear();
+    client.keys.on_all_changed();
+    client.run_with(at(305_400), |_| Err(lost_reply()));
+    assert_eq!(client.reads(), [(at(305_000), 1), (at(305_100), 1), (at(305_300), 1)]);
+}
+
+#[test]
+fn interrupted_read_is_sent_again() {
+    let mut client = Client::new();
+    client.hold("k", TTL);
+    client.run(at(199));
+    assert!(matches!(client.leases.manager.poll(at(200)), Step::Send { .. }));
+    assert!(matches!(client.leases.manager.poll(at(200)), Step::Wait(_)));
+    client.leases.manager.interrupt(at(200));
+    client.run(at(1_000));
+    assert_eq!(client.counts(), (1, 0));
+}
+
+#[test]
+fn driver_is_woken_for_a_new_watch_and_a_reply() {
+    let mut client = Client::new();
+    client.hold("a", TTL);
+    client.run(at(1_000));
+    client.hold("k", TTL);
+    assert!(client.leases.manager.needs_wakeup(), "its watch begins before the next renewal");
+    client.run(at(1_199));
+    let manager = &mut client.leases.manager;
+    assert!(!manager.needs_wakeup());
+    let Step::Send { id, op, .. } = manager.poll(at(1_200)) else { panic!("a read") };
+    assert!(matches!(manager.poll(at(1_200)), Step::Wait(_)));
+    manager.handle(Event::Reply(id, client.leases.store.apply(&op, at(1_200))), at(1_200));
+    assert!(manager.needs_wakeup(), "changes may have waited for the reply");
+}
+
+#[test]
+fn only_a_change_of_a_watched_key_wakes_the_driver() {
+    let mut client = Client::new();
+    let reports: [fn(&WatchedKeys); 2] =
+        [|keys| keys.on_changed(&key()), WatchedKeys::on_all_changed];
+    let wakes = |client: &mut Client| {
+        reports.map(|report| {
+            client.run(client.now + ms(1_000));
+            let woken = pin!(client.keys.wake().listen());
+            report(&client.keys);
+            woken.poll(&mut Context::from_waker(Waker::noop())).is_ready()
+        })
+    };
+    let (lease, handle) = client.hold("k", TTL);
+    assert_eq!(wakes(&mut client), [true; 2]);
+    client.leases.manager.release_in_background(&lease, handle, client.now);
+    assert_eq!(wakes(&mut client), [false; 2]);
+}
+
+#[test]
+fn read_of_another_type_causes_a_renewal_at_once() {
+    let mut client = Client::new();
+    client.hold("k", TTL);
+    client.run_with(at(200), |_| Err(BackendError::new(BackendErrorKind::WrongType, "a list")));
+    assert_eq!(client.counts(), (1, 1));
 }

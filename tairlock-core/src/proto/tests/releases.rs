@@ -1,0 +1,227 @@
+//! Tests of releases in the lease manager: their outcomes, their repetitions, and their bounds.
+
+use std::{any::Any, sync::Mutex};
+
+use super::{lease_manager::Leases, *};
+use crate::{
+    Lease, LeaseState, LossReason, ReleaseOutcome, lease::observer::LeaseObserver,
+    options::HoldLimits,
+};
+
+const MIN_HOLD: HoldLimits = HoldLimits { min: Some(Duration::from_secs(2)), max: None };
+
+/// An observer that records the ends of releases.
+#[derive(Debug, Default)]
+struct Outcomes(Mutex<Vec<Option<ReleaseOutcome>>>);
+
+impl LeaseObserver for Outcomes {
+    fn on_released(&self, _: &Key, outcome: Option<ReleaseOutcome>) {
+        self.0.lock().unwrap().push(outcome);
+    }
+
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+}
+
+fn partial(response: Response) -> Result<Response, BackendError> {
+    Ok(Response::Partial(Box::new(response)))
+}
+
+fn orphan(expires_at: Timestamp, channel: Option<&'static str>) -> OrphanedToken<&'static str> {
+    OrphanedToken { key: key(), token: token("me"), expires_at, channel, resend: false }
+}
+
+fn times(sends: &[(Timestamp, Op)]) -> Vec<Timestamp> {
+    sends.iter().map(|(sent, _)| *sent).collect()
+}
+
+/// Returns a lease whose key is retained until `at(2_000)`.
+fn retained(kept: &mut Leases, name: &str, ticket: Option<Ticket>) -> Lease {
+    let (lease, handle) = kept.hold_in_turn(name, 30_000, MIN_HOLD, ticket, at(0));
+    kept.manager.release_in_background(&lease, handle, at(0));
+    kept.run(at(0), |_| false);
+    lease
+}
+
+#[test]
+fn background_release_reports_its_first_reply() {
+    let refused = BackendError::new(BackendErrorKind::Permission, "no");
+    let remaining = ms(2_000);
+    for (reply, outcome, again) in [
+        (Ok(Response::Released), Some(ReleaseOutcome::Released), None),
+        (Ok(Response::HandedOver), Some(ReleaseOutcome::Released), None),
+        (Ok(Response::KeyMissing), Some(ReleaseOutcome::Expired), None),
+        (Ok(Response::HeldByOther), Some(ReleaseOutcome::HeldByOther), None),
+        (Ok(Response::Retained), Some(ReleaseOutcome::Retained { remaining }), None),
+        (partial(Response::Released), Some(ReleaseOutcome::Released), Some(at(250))),
+        (Err(refused), None, None),
+    ] {
+        let mut kept = Leases::new();
+        let grant = Grant { hold: MIN_HOLD, ..kept.granted("a", 30_000, at(0)) };
+        let (lease, handle) = kept.manager.register(grant, Outcomes::default(), None, at(0));
+        kept.manager.release_in_background(&lease, handle, at(0));
+        let Step::Send { id, .. } = kept.manager.poll(at(0)) else { panic!("the release") };
+        kept.manager.handle(Event::Reply(id, reply.clone()), at(0));
+        kept.manager.take_notices().deliver();
+        let outcomes = lease.observer::<Outcomes>().unwrap();
+        assert_eq!(*outcomes.0.lock().unwrap(), [outcome], "{reply:?}");
+        assert_eq!(times(&kept.run(at(5_000), |_| false)), again.as_slice(), "{reply:?}");
+    }
+}
+
+#[test]
+fn unfinished_release_of_a_guard_is_sent_again() {
+    let down = BackendError::new(BackendErrorKind::Unreachable, "down");
+    let garbled = BackendError::ambiguous(BackendErrorKind::UnexpectedReply, "garbled");
+    for (reply, outcome, again) in [
+        (Err(down), ReleaseOutcome::Unknown, at(0)),
+        (Err(garbled), ReleaseOutcome::Unknown, at(0)),
+        (partial(Response::Released), ReleaseOutcome::Released, at(250)),
+    ] {
+        let mut kept = Leases::new();
+        let (lease, handle) = kept.hold("a", 30_000, HoldLimits::default(), at(0));
+        assert_eq!(kept.end_release(&lease, handle, reply, at(0)), Ok(outcome));
+        assert_eq!(outcome.was_held(), outcome == ReleaseOutcome::Released);
+        assert_eq!(times(&kept.run(at(5_000), |_| false)), [again]);
+    }
+}
+
+/// A member of the quorum may have acquired the lock again, after the release.
+#[test]
+fn renewal_without_quorum_repeats_the_release() {
+    for (kind, again) in
+        [(BackendErrorKind::NoQuorum, Some(at(1_250))), (BackendErrorKind::Timeout, None)]
+    {
+        let mut kept = Leases::new();
+        let (lease, handle) = kept.hold("a", 3_000, HoldLimits::default(), at(0));
+        let Step::Send { id, .. } = kept.manager.poll(at(1_000)) else { panic!("a renewal") };
+        assert!(kept.end_release(&lease, handle, Ok(Response::Released), at(1_000)).is_ok());
+        kept.manager.handle(Event::Reply(id, Err(BackendError::ambiguous(kind, "no"))), at(1_000));
+        assert_eq!(times(&kept.run(at(5_000), |_| false)), again.as_slice(), "{kind:?}");
+    }
+}
+
+#[test]
+fn min_hold_that_is_set_later_counts_from_then() {
+    let mut kept = Leases::new();
+    let (lease, handle) = kept.hold("a", 30_000, HoldLimits::default(), at(0));
+    let handle = kept.manager.set_min_hold(handle, ms(1_000), at(500));
+    let op = kept.manager.start_release(&lease, handle, at(600)).into_op();
+    assert!(matches!(&op, Some(Op::Retain(rest)) if rest.ttl.as_millis() == 900), "{op:?}");
+}
+
+#[test]
+fn force_release_ends_only_the_lease_of_its_token() {
+    let mut kept = Leases::new();
+    let [forced, other] =
+        ["a", "b"].map(|name| kept.hold(name, 30_000, HoldLimits::default(), at(0)).0);
+    assert!(!kept.manager.on_force_released(&token("foreign")));
+    assert!(kept.manager.on_force_released(forced.token()));
+    assert_eq!(forced.state_at(at(1)), LeaseState::Lost(LossReason::KeyMissing));
+    assert_eq!(other.state_at(at(1)), LeaseState::Held);
+}
+
+#[test]
+fn force_release_of_a_retained_key_ends_the_wait() {
+    let (mut kept, queue) = (Leases::new(), Arc::new(WaitQueue::default()));
+    let (ticket, next) = (queue.join(&key()), queue.join(&key()));
+    let lease = retained(&mut kept, "k", Some(ticket));
+    retained(&mut kept, "other", None);
+    assert_eq!((next.is_head(), kept.manager.retained_count()), (false, 2));
+    assert!(kept.manager.on_force_released(lease.token()));
+    kept.manager.take_notices().deliver();
+    assert_eq!((next.is_head(), kept.manager.retained_count()), (true, 1));
+}
+
+#[test]
+fn token_is_owned_until_its_release_is_answered() {
+    let mut kept = Leases::new();
+    let owned = |kept: &Leases| ["a", "foreign"].map(|name| kept.manager.owns(&token(name)));
+    let (lease, handle) = kept.hold("a", 30_000, HoldLimits::default(), at(0));
+    assert_eq!(owned(&kept), [true, false]);
+    kept.manager.release_in_background(&lease, handle, at(0));
+    assert_eq!(owned(&kept), [true, false]);
+    kept.run(at(0), |_| false);
+    assert_eq!(owned(&kept), [false, false]);
+}
+
+#[test]
+fn releases_go_in_batches_of_200_one_at_a_time() {
+    let mut manager = LeaseManager::new(LIMIT);
+    (0..201).for_each(|_| manager.release_orphan(orphan(at(9_000), None), at(0)));
+    let Step::Send { id, op, .. } = manager.poll(at(0)) else { panic!("a batch") };
+    assert!(matches!(op, Op::ReleaseBatch(releases) if releases.len() == 200));
+    manager.handle(Event::Reply(id, Ok(Response::Released)), at(1));
+    assert!(matches!(manager.poll(at(1)), Step::Send { op: Op::Release { .. }, .. }));
+    assert!(matches!(manager.poll(at(1)), Step::Wait(_)));
+    manager.release_orphan(orphan(at(9_000), None), at(2));
+    assert!(matches!(manager.poll(at(2)), Step::Wait(_)), "a release is in flight");
+}
+
+#[test]
+fn orphan_beyond_64_in_flight_waits_for_a_reply() {
+    let mut manager = LeaseManager::new(LIMIT);
+    (0..70).for_each(|_| manager.release_orphan(orphan(at(9_000), Some("own")), at(0)));
+    let send = |manager: &mut LeaseManager<_>| match manager.poll(at(0)) {
+        Step::Send { id, .. } => Some(id),
+        _ => None,
+    };
+    let sent: Vec<_> = (0..70).map_while(|_| send(&mut manager)).collect();
+    assert_eq!(sent.len(), 64);
+    manager.handle(Event::Reply(sent[0], Ok(Response::Released)), at(0));
+    assert_eq!((0..70).map_while(|_| send(&mut manager)).count(), 1);
+}
+
+/// Equality counts as expired.
+#[test]
+fn release_of_an_expired_key_is_not_sent() {
+    for (now, is_sent) in [(at(99), true), (at(100), false)] {
+        let mut manager = LeaseManager::new(LIMIT);
+        manager.release_orphan(orphan(at(100), None), at(0));
+        assert_eq!(matches!(manager.poll(now), Step::Send { .. }), is_sent);
+        assert_eq!(manager.is_idle(), !is_sent);
+    }
+}
+
+#[test]
+fn silent_node_rests_for_as_long_as_it_was_silent() {
+    let mut manager = LeaseManager::new(LIMIT);
+    manager.release_orphan(orphan(at(9_000), None), at(0));
+    let Step::Send { id, .. } = manager.poll(at(0)) else { panic!("the release") };
+    manager.handle(Event::Reply(id, Err(lost_reply())), at(1_000));
+    let Step::Wait(due) = manager.poll(at(1_000)) else { panic!("a pause") };
+    assert!(matches!(manager.poll(due), Step::Wait(until) if until == at(2_000)));
+    assert!(matches!(manager.poll(at(2_000)), Step::Send { .. }));
+}
+
+/// A connection whose replies are lost must be replaced before a lease ends.
+#[test]
+fn release_timeout_follows_the_shortest_renewed_ttl() {
+    let timeout = |kept: &mut Leases| {
+        kept.run(at(0), |_| false);
+        kept.manager.release_orphan(orphan(at(9_000), None), at(0));
+        let Step::Send { id, timeout, .. } = kept.manager.poll(at(0)) else { panic!("a release") };
+        kept.manager.handle(Event::Reply(id, Ok(Response::KeyMissing)), at(0));
+        timeout
+    };
+    let mut kept = Leases::new();
+    let [a, b, unrenewed] = [("a", true), ("b", true), ("c", false)]
+        .map(|(name, renew)| kept.take_as(name, 600, renew, HoldLimits::default(), None, at(0)));
+    for (handle, ttl, expected) in [(a.1, 1_500, 200), (b.1, 2_400, 500), (unrenewed.1, 900, 500)] {
+        kept.manager.extend(handle, Ttl::ceil(ms(ttl)), at(0));
+        assert_eq!(timeout(&mut kept), ms(expected), "extended to {ttl} ms");
+    }
+    for ((lease, handle), expected) in [(a, ms(800)), (b, LIMIT)] {
+        kept.manager.release_in_background(&lease, handle, at(0));
+        assert_eq!(timeout(&mut kept), expected);
+    }
+}
+
+#[test]
+fn unanswered_release_is_given_up_after_the_ttl() {
+    let mut kept = Leases::new();
+    let (lease, handle) = kept.hold("a", 300, HoldLimits::default(), at(0));
+    kept.manager.release_in_background(&lease, handle, at(0));
+    assert_eq!(times(&kept.run(at(5_000), |_| true)), [at(0), at(250)]);
+}
