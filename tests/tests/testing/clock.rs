@@ -147,3 +147,16 @@ fn clock_drives_clients_on_smol() {
         assert_eq!(store.history()[0].outcome, Outcome::Granted);
     });
 }
+
+#[tokio::test]
+async fn max_hold_runs_while_a_lease_is_detached() {
+    let store = TestStore::new();
+    let lock = store.client().lock("k").ttl(secs(30)).max_hold(secs(60));
+    let detached = lock.acquire().await.unwrap().detach().unwrap();
+    store.advance(secs(20)).await;
+    let guard = store.machine("b").resume(detached).await.unwrap();
+    store.advance(secs(39)).await;
+    assert!(guard.is_held());
+    store.advance(secs(1)).await;
+    assert!(!guard.is_held());
+}

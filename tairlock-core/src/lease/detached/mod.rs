@@ -11,7 +11,7 @@ use super::Lease;
 use crate::{
     ConfigError, Confirm, Key, LockKind, Permits, Token, Ttl,
     options::HoldLimits,
-    time::{self, Timestamp},
+    time::Timestamp,
 };
 
 /// The first field of the text of a plain lock's lease. Clients without leases of permits read it too.
@@ -203,7 +203,7 @@ impl Lease {
             fence: self.fence(),
             confirm: confirm.map(|confirm| confirm.resolve(ttl)),
             hold: HoldLimits { min, max },
-            detached_at: time::unix_micros() / 1_000,
+            detached_at: self.clock().unix_micros() / 1_000,
         }
     }
 }
