@@ -117,3 +117,53 @@ fn quorum_report_names_each_faulty_server() {
     let report = Report::of_quorum("2 of a, b, c", quorum, each.into_iter());
     assert!(report.findings[0].reason.contains("no lock is granted"), "{report}");
 }
+
+#[test]
+fn clock_is_reported_only_if_certainly_apart() {
+    let uncertainty = Duration::from_secs(2);
+    let facts = Facts { clock: Some((7_000_000, uncertainty)), ..sound() };
+    assert_eq!(Report::of("a", &facts).findings, []);
+    let text =
+        found("clock", Severity::Warning, |facts| facts.clock = Some((7_100_000, uncertainty)));
+    assert!(text.contains("7.1 s ahead of"), "{text}");
+}
+
+#[test]
+fn confirmation_is_compared_with_the_replicas() {
+    let worst = |confirm| Report::of("a", &sound().with_confirm(confirm)).worst();
+    assert_eq!(worst(None), Some(Severity::Notice));
+    assert_eq!(worst(Some(crate::Confirm::aof(1))), None);
+    assert_eq!(worst(Some(crate::Confirm::replicas(2))), Some(Severity::Critical));
+}
+
+#[test]
+fn lone_primary_gets_no_advice_on_failovers() {
+    let facts = Facts { replicas: vec![], min_replicas: Some(0), confirmation: None, ..sound() };
+    let table = [
+        "a: sound\n",
+        "notice    replication  the server has no replica: no lock is granted while it is down\n",
+        "                       → add replicas, or use a quorum of servers\n",
+    ];
+    assert_eq!(Report::of("a", &facts).to_string(), table.concat());
+}
+
+#[test]
+fn quorum_is_critical_only_without_a_majority() {
+    for (down, worst) in [(2, Severity::Warning), (3, Severity::Critical)] {
+        let away = BackendError::new(crate::BackendErrorKind::Unreachable, "refused");
+        let member = |n| if n < down { Err(away.clone()) } else { Ok(Report::of("a", &sound())) };
+        let each = (0..5).map(|n| ("a", member(n)));
+        let report = Report::of_quorum("3 of 5", Quorum::new(5, None).unwrap(), each);
+        assert_eq!(report.worst(), Some(worst), "{report}");
+    }
+}
+
+#[test]
+fn quorum_omits_notices_on_replicas_and_waiting() {
+    let mut facts = Facts { confirmation: None, tracks: Some(false), ..sound() };
+    (facts.replicas[0].lag, facts.preamble) = (Some(60), Some(false));
+    let each = [("a", Ok(Report::of("a", &facts)))];
+    let report = Report::of_quorum("1 of a", Quorum::new(1, None).unwrap(), each.into_iter());
+    let kept: Vec<_> = report.findings.iter().map(|it| (it.subject, it.severity)).collect();
+    assert_eq!(kept, [("replication", Severity::Warning), ("persistence", Severity::Notice)]);
+}

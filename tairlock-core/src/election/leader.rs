@@ -115,3 +115,34 @@ impl Leadership {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Label, Token, election::payload_label};
+
+    const TTL: Option<Duration> = Some(Duration::from_secs(3));
+
+    fn observe(label: &Label, term: Option<u64>, is_own: bool) -> Leader {
+        let state =
+            LeaderState { lock: KeyState { token: Token::generate(label), ttl: TTL }, term };
+        let leadership = Leadership::new(&Key::new("k").unwrap(), Ok(Some(state)), |_| is_own);
+        leadership.leader().unwrap().clone()
+    }
+
+    #[test]
+    fn elected_leader_shows_its_payload_and_term() {
+        let leader = observe(&payload_label("10.0.0.1:80").unwrap(), Some(7_000_000), true);
+        assert_eq!((leader.payload(), leader.label()), (Some("10.0.0.1:80"), None));
+        assert_eq!((leader.term(), leader.remaining()), (Some(7_000_000), TTL));
+        assert_eq!(leader.since(), Some(UNIX_EPOCH + Duration::from_secs(7)));
+        assert!(leader.is_own());
+    }
+
+    #[test]
+    fn plain_holder_shows_its_label_and_no_term() {
+        let leader = observe(&Label::new("host:1").unwrap(), None, false);
+        assert_eq!((leader.payload(), leader.label()), (None, Some("host:1")));
+        assert_eq!((leader.term(), leader.since(), leader.is_own()), (None, None, false));
+    }
+}

@@ -135,4 +135,32 @@ mod tests {
             assert_eq!(error, ConfigError::BadPayload { len, max: MAX_PAYLOAD });
         }
     }
+
+    #[test]
+    fn leader_without_a_term_is_read_again() {
+        let lock = KeyState { token: Token::from_bytes("t"), ttl: None };
+        let state = |term| LeaderState { lock: lock.clone(), term };
+        assert!(state(Some(7)).is_certain(1));
+        assert!(!state(None).is_certain(MAX_MISMATCHES));
+        assert!(state(None).is_certain(MAX_MISMATCHES + 1));
+    }
+
+    #[test]
+    fn campaign_has_a_fence_and_waits_without_end() {
+        let options = campaign(Key::new("k").unwrap());
+        assert_eq!((options.fence, options.wait), (true, Duration::MAX));
+    }
+
+    #[test]
+    fn only_an_endless_campaign_outlasts_a_full_server() {
+        for (wait, code, pause) in [
+            (Duration::MAX, "OOM", Some(FULL_PAUSE)),
+            (Duration::from_secs(60), "OOM", None),
+            (Duration::MAX, "NOPERM", None),
+        ] {
+            let error = BackendError::from_server(code, "");
+            let error = Error::Backend { key: None, operation: crate::Operation::Acquire, error };
+            assert_eq!(retry_pause(wait, &error), pause, "{wait:?} {code}");
+        }
+    }
 }

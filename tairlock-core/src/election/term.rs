@@ -63,3 +63,26 @@ impl Term {
         self.0.wait_lost(limit)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        Key, Token,
+        lease::{expiry::Timers, notice::Notices},
+        time::Timestamp,
+    };
+
+    #[test]
+    fn term_has_the_fence_and_ends_with_the_lease() {
+        let (key, token, never) =
+            (Key::new("k").unwrap(), Token::from_bytes("t"), Timestamp::NEVER);
+        let term = Term::new(Lease::new(key, token, Some(7), never, never, Timers::default(), ()));
+        assert!(term.is_held() && !term.remaining().is_zero());
+        assert_eq!((term.number(), term.wait_lost(Duration::ZERO)), (7, None));
+
+        term.lease().mark_lost(LossReason::HeldByOther, &mut Notices::default());
+        assert!(!term.is_held() && term.remaining().is_zero());
+        assert_eq!(term.wait_lost(Duration::ZERO), Some(LossReason::HeldByOther));
+    }
+}

@@ -51,6 +51,11 @@ fn error_prefix_determines_the_kind() {
         ("ERR", "max number of clients reached", BackendErrorKind::Unreachable),
         ("ERR", "ACL failure in script: User a has no permissions", BackendErrorKind::Permission),
         ("ERR", "bad lua script for redis cluster, all the keys", BackendErrorKind::Unsupported),
+        ("ERR", "Client sent AUTH, but no password is set", BackendErrorKind::Auth),
+        ("ERR", "AUTH <password> called without any password", BackendErrorKind::Auth),
+        ("NOPROTO", "unsupported protocol version", BackendErrorKind::Unsupported),
+        ("ERR", "The client ID you want redirect to does not exist", BackendErrorKind::Unreachable),
+        ("ERR", "command not allowed inside a transaction", BackendErrorKind::Server),
         ("ERR", "something new", BackendErrorKind::Server),
         (
             "ERR",
@@ -128,4 +133,43 @@ fn replica_replies_are_connection_errors() {
         assert!(BackendError::from_server(code, "x").is_transient(), "{code}");
     }
     assert!(!BackendError::from_server("WRONGTYPE", "x").is_transient());
+}
+
+#[test]
+fn script_error_after_its_write_is_ambiguous() {
+    assert!(BackendError::from_server("NOEXPIRY", "the value was written").is_ambiguous());
+    assert!(!BackendError::from_server("NOPERM", "no permissions").is_ambiguous());
+}
+
+#[test]
+fn busy_server_needs_no_other_connection() {
+    assert!(!BackendError::from_server("BUSY", "running a script").is_connection_error());
+}
+
+#[test]
+fn only_tryagain_shows_a_moving_slot() {
+    assert!(BackendError::from_server("TRYAGAIN", "during rehashing").is_slot_moving());
+    assert!(!BackendError::from_server("CLUSTERDOWN", "Hash slot not served").is_slot_moving());
+}
+
+#[test]
+fn errors_are_equal_by_kind_and_ambiguity() {
+    let error = BackendError::new(BackendErrorKind::Timeout, "a");
+    assert_eq!(error, BackendError::new(BackendErrorKind::Timeout, "b"));
+    assert_ne!(error, BackendError::new(BackendErrorKind::Server, "a"));
+    assert_ne!(error, BackendError::ambiguous(BackendErrorKind::Timeout, "a"));
+}
+
+#[test]
+fn failure_of_one_node_is_no_disconnect() {
+    let timeout = BackendError::ambiguous(BackendErrorKind::Timeout, "a");
+    assert_eq!(timeout.without_disconnect(), BackendError::new(BackendErrorKind::NotReady, "a"));
+    let other = BackendError::ambiguous(BackendErrorKind::UnexpectedReply, "a");
+    assert_eq!(other.clone().without_disconnect(), other);
+}
+
+#[test]
+fn address_is_prepended_once() {
+    let error = BackendError::new(BackendErrorKind::Unreachable, "refused").with_address("a:1");
+    assert_eq!(error.with_address("a:1").to_string(), "a:1: refused");
 }

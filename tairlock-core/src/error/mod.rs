@@ -5,6 +5,8 @@ pub mod backend;
 mod backend_tests;
 pub mod config;
 mod display;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 

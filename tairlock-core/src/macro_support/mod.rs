@@ -8,4 +8,6 @@ pub mod output;
 pub mod reentrancy;
 pub mod retry;
 pub mod returned;
+#[cfg(test)]
+mod tests;
 pub mod time;

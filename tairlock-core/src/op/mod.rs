@@ -4,6 +4,8 @@ mod claim;
 mod permits;
 mod queue;
 mod response;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 

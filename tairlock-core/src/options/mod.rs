@@ -246,4 +246,43 @@ mod tests {
         own.hold.max = Some(second(1000));
         assert_eq!(own.max_hold_or(second(300)).hold.max, Some(second(1000)));
     }
+
+    #[test]
+    fn min_hold_may_reach_but_not_exceed_max_hold() {
+        let second = Duration::from_secs;
+        let check = |min| {
+            let hold = HoldLimits { min: Some(second(min)), max: Some(second(60)) };
+            LockOptions { hold, ..LockOptions::new(Key::new("k").unwrap()) }.checked().err()
+        };
+        assert_eq!((check(59), check(60)), (None, None));
+        let (given, most) = (second(61), second(60));
+        assert_eq!(check(61), Some(ConfigError::MinHoldTooLong { given, most }));
+    }
+
+    #[test]
+    fn more_permits_than_the_semaphore_has_are_rejected() {
+        let options = LockOptions::new(Key::new("k").unwrap());
+        let error = options.with_permits(Permits::of_semaphore(2, 3)).checked().err();
+        assert_eq!(error, Some(ConfigError::PermitsOutOfRange { wanted: 3, permits: 2 }));
+    }
+
+    #[test]
+    fn timeouts_are_above_zero_and_at_most_a_day() {
+        let response = Duration::from_millis(5);
+        let checked = Timeouts { connect: Duration::MAX, response }.checked().unwrap();
+        assert_eq!((checked.connect, checked.response), (Duration::from_secs(86_400), response));
+        let error = Timeouts { connect: Duration::ZERO, response }.checked().err();
+        assert_eq!(error, Some(ConfigError::ZeroTimeout { what: "connect" }));
+    }
+
+    #[test]
+    fn confirmation_of_a_client_is_checked_and_kept() {
+        let one = Some(Confirm::replicas(1));
+        assert_eq!(validate_confirm(one), Ok(one));
+        assert_eq!(validate_confirm(Some(Confirm::none())), Ok(None));
+        assert_eq!(
+            validate_confirm(Some(Confirm::replicas(0))),
+            Err(ConfigError::ConfirmZeroReplicas)
+        );
+    }
 }

@@ -125,6 +125,7 @@ mod tests {
         ] {
             let refused = cluster(&urls).unwrap_err().to_string();
             assert!(refused.contains(why), "{urls:?}: {refused}");
+            assert!(sentinels(&urls).is_err(), "{urls:?}");
         }
     }
 
@@ -146,5 +147,18 @@ mod tests {
         assert_eq!((settings.username(), settings.password()), (Some("user"), Some("secret")));
         assert_eq!(settings.protocol(), redis::ProtocolVersion::RESP3);
         assert!(other.get_connection_info().tcp_settings().nodelay());
+    }
+
+    #[test]
+    fn with_address_keeps_tls() {
+        let (host, port, insecure, tls_params) = ("a".to_owned(), 7000, false, None);
+        let seed =
+            Client::open(ConnectionAddr::TcpTls { host, port, insecure, tls_params }).unwrap();
+        let other = with_address(&seed, &Address::new("b", 7001)).unwrap();
+        let addr = other.get_connection_info().addr();
+        assert!(
+            matches!(addr, ConnectionAddr::TcpTls { port: 7001, insecure: false, .. }),
+            "{addr:?}"
+        );
     }
 }

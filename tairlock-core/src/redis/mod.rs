@@ -3,6 +3,8 @@
 mod endpoints;
 mod refusal;
 mod subscriber;
+#[cfg(test)]
+mod tests;
 pub mod tls;
 mod url;
 

@@ -61,3 +61,18 @@ fn first_reply(client: &Client, command: &Batch, timeout: Duration) -> RedisResu
     connection.send_packed_command(&pipeline(command).get_packed_pipeline())?;
     connection.recv_response()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_limit_of_clients_is_a_refusal() {
+        let client = Client::open("redis://a").unwrap();
+        let reason =
+            |reply: &[u8]| too_many_clients(&client, redis::parse_redis_value(reply).unwrap());
+        let text = reason(b"-ERR max number of clients reached\r\n").unwrap().to_string();
+        assert_eq!(text, format!("a:6379: ERR max number of clients reached; {TOO_MANY_CLIENTS}"));
+        assert_eq!(reason(b"-WRONGPASS invalid username-password pair\r\n"), None);
+    }
+}

@@ -121,3 +121,43 @@ pub(crate) fn host_name() -> String {
     let name = std::env::var("COMPUTERNAME").unwrap_or_default();
     if name.is_empty() { "host".to_owned() } else { name }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Waker};
+
+    use event_listener::Event;
+
+    use super::*;
+
+    #[test]
+    fn timestamp_saturates_at_both_ends() {
+        let at = Timestamp::from_nanos;
+        assert_eq!(at(5) - Duration::from_nanos(2), at(3));
+        assert_eq!((at(5) - Duration::MAX, at(5) + Duration::MAX), (at(0), Timestamp::NEVER));
+    }
+
+    #[test]
+    fn wait_ends_by_the_deadline_or_a_notification() {
+        let event = Event::new();
+        wait(event.listen(), now());
+        let (first, mut second) = (event.listen(), event.listen());
+        event.notify(1);
+        wait(first, Timestamp::NEVER);
+        // A listener that is dropped without a wait passes its notification on.
+        assert!(Pin::new(&mut second).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    }
+
+    #[test]
+    fn wall_clock_counts_microseconds_since_1970() {
+        let years = unix_micros() / 1_000_000 / (365 * 86_400);
+        assert!((50..500).contains(&years), "{years}");
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn host_name_is_that_of_the_system() {
+        let system = rustix::system::uname();
+        assert_eq!(host_name(), system.nodename().to_string_lossy());
+    }
+}

@@ -17,3 +17,13 @@ fn install_ring() {
         _ = ring::default_provider().install_default();
     }
 }
+
+#[cfg(test)]
+#[cfg(feature = "ring")]
+mod tests {
+    #[test]
+    fn program_without_a_provider_gets_one() {
+        super::choose_cryptography();
+        assert!(rustls::crypto::CryptoProvider::get_default().is_some());
+    }
+}

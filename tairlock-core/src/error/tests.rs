@@ -1,0 +1,79 @@
+//! Tests of the classes and texts of errors.
+
+use super::*;
+use crate::BackendErrorKind::{self, Auth, Timeout, Unreachable};
+
+fn key() -> Key {
+    Key::new("k").unwrap()
+}
+
+fn timed_out(never_expires: bool) -> Error {
+    let waited = Duration::from_secs(3);
+    Error::TimedOut { key: key(), kind: LockKind::Exclusive, waited, never_expires }
+}
+
+fn lost(reason: LossReason) -> Error {
+    Error::Lost { key: key(), reason }
+}
+
+fn failed(operation: Operation, kind: BackendErrorKind, text: &str) -> Error {
+    let key = (operation != Operation::Connect).then(key);
+    Error::Backend { key, operation, error: BackendError::new(kind, text) }
+}
+
+#[test]
+fn error_is_classified_by_what_the_caller_can_do() {
+    let cause = || BackendError::ambiguous(Timeout, "no reply");
+    for (error, expected) in [
+        (Error::Busy { key: key(), kind: LockKind::Exclusive }, &["busy", "transient"][..]),
+        (timed_out(false), &["busy", "transient"]),
+        (timed_out(true), &["busy"]),
+        (lost(LossReason::Expired), &["lost", "transient"]),
+        (failed(Operation::Acquire, Timeout, "no reply"), &["transient", "backend"]),
+        (failed(Operation::Acquire, Auth, "rejected"), &["backend"]),
+        (Error::NoQuorum { key: key(), error: cause() }, &["transient", "backend"]),
+        (Error::MaybeCommitted { key: key(), error: cause() }, &["backend"]),
+        (Error::Closed, &[]),
+    ] {
+        let classes = [
+            error.is_busy().then_some("busy"),
+            error.is_lost().then_some("lost"),
+            error.is_transient().then_some("transient"),
+            error.backend_error().map(|_| "backend"),
+        ];
+        assert_eq!(classes.into_iter().flatten().collect::<Vec<_>>(), expected, "{error}");
+    }
+}
+
+#[test]
+fn error_text_names_the_values_and_the_remedy() {
+    let conflict = |expected, found| Error::Conflict { key: key(), expected, found };
+    let exhausted = |key| Error::Exhausted { key, attempts: 3, elapsed: Duration::ZERO };
+    for (error, part) in [
+        (timed_out(false), "within 3s; pass a longer `wait`"),
+        (timed_out(true), "remove it with `force_release`"),
+        (lost(LossReason::MaxHold), "; finish sooner, or raise `max_hold`"),
+        (conflict(Some(7), Some(9)), "value `k` has version 9 instead of 7;"),
+        (conflict(None, Some(9)), "value `k` exists already, with version 9;"),
+        (exhausted(Some(key())), "value `k` was not updated in 3 attempts"),
+        (exhausted(None), "a value was not updated"),
+    ] {
+        assert!(error.to_string().contains(part), "{error}");
+    }
+}
+
+#[test]
+fn only_an_absent_server_gets_the_connect_remedy() {
+    use Operation::{Connect, Read};
+    for (error, text) in [
+        (
+            failed(Connect, Unreachable, "refused"),
+            "cannot connect: refused; check that the server is up and that its address is right",
+        ),
+        (failed(Connect, Unreachable, "full; wait"), "cannot connect: full; wait"),
+        (failed(Connect, Auth, "rejected"), "cannot connect: rejected"),
+        (failed(Read, Unreachable, "refused"), "cannot read value `k`: refused"),
+    ] {
+        assert_eq!(error.to_string(), text);
+    }
+}
