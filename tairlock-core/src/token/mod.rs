@@ -239,4 +239,32 @@ mod tests {
         let foreign = Token::from_bytes("postgres://me:secret@host/db");
         assert_eq!(format!("{foreign:?}"), "Token(…)");
     }
+
+    #[test]
+    fn default_label_shows_host_process_and_time() {
+        let token = Token::generate(&Label::default());
+        let (label, ms) = token.origin().flatten().unwrap();
+        assert_eq!(label, format!("{}:{}", crate::time::host_name(), std::process::id()));
+        assert!(ms.abs_diff(crate::time::unix_micros() / 1_000) < 86_400_000, "{ms}");
+    }
+
+    #[test]
+    fn value_that_resembles_a_token_is_foreign() {
+        let unique = "67e55044-10b1-426f-9247-bb680e5fe0c8";
+        assert_eq!(Token::from_bytes(unique).origin(), Some(None));
+        for value in [format!("{unique}.x"), unique.replace('-', ""), unique.replace('e', "x")] {
+            assert_eq!(Token::from_bytes(&value).origin(), None, "{value}");
+        }
+    }
+
+    #[test]
+    fn token_is_hashed_by_its_bytes_alone() {
+        let hash = |bytes, permits| {
+            let mut hasher = std::hash::DefaultHasher::new();
+            Token::from_bytes(bytes).with_permits(permits).hash(&mut hasher);
+            hasher.finish()
+        };
+        assert_eq!(hash("a", None), hash("a", Some(Permits::READ)));
+        assert_ne!(hash("a", None), hash("b", None));
+    }
 }

@@ -106,4 +106,10 @@ mod tests {
             assert_eq!(LockKind::parse(foreign), None, "{foreign}");
         }
     }
+
+    #[test]
+    fn semaphore_is_displayed_with_its_permits() {
+        let text = |permits| LockKind::Semaphore { permits }.to_string();
+        assert_eq!([text(1), text(8)], ["a semaphore with 1 permit", "a semaphore with 8 permits"]);
+    }
 }

@@ -78,3 +78,20 @@ impl SplitMix64 {
         z ^ (z >> 31)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_on_the_system_clock_get_other_seeds() {
+        assert_ne!(seed_by(&Clock::system()), seed_by(&Clock::system()));
+    }
+
+    #[test]
+    fn generator_agrees_with_the_reference_code() {
+        let mut random = SplitMix64(1_234_567);
+        let expected = [6_457_827_717_110_365_317, 3_203_168_211_198_807_973];
+        assert_eq!([random.next(), random.next()], expected);
+    }
+}
