@@ -5,6 +5,8 @@ mod fenced;
 #[cfg(feature = "serde")]
 mod json;
 mod options;
+#[cfg(test)]
+mod tests;
 mod working_copy;
 
 use std::{fmt, sync::Arc, time::Duration};

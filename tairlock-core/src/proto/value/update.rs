@@ -7,6 +7,8 @@ mod group;
 pub(super) mod queue;
 mod requests;
 mod step;
+#[cfg(test)]
+mod tests;
 
 use std::{
     fmt,

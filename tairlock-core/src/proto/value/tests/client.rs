@@ -1,6 +1,32 @@
 //! A client whose updates a test polls by hand.
 
+use std::{sync::atomic::AtomicBool, task::Wake};
+
 use super::*;
+
+/// Whether an update was woken.
+#[derive(Default)]
+pub(super) struct Notified(pub(super) AtomicBool);
+
+impl Notified {
+    pub(super) fn is_woken(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+impl Wake for Notified {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Polls an update that waits, with a new waker.
+pub(super) fn watch(update: &mut Update) -> Arc<Notified> {
+    let notified = Arc::new(Notified::default());
+    let poll = update.poll(at(0), &Waker::from(Arc::clone(&notified)));
+    assert!(matches!(poll, UpdatePoll::Wait(_)), "{poll:?}");
+    notified
+}
 
 /// The updates of one client, and the task that commits them.
 pub(super) struct Client {
@@ -43,6 +69,13 @@ impl Client {
         update.computed(Change::Write(bytes(&(copy.clone() + text))));
         assert!(self.poll(update, now).is_err(), "it waits for the commit");
         copy
+    }
+
+    /// Lets `update` compute `change`, whatever its copy is.
+    pub(super) fn compute(&mut self, update: &mut Update, change: Change) {
+        assert!(matches!(self.poll(update, at(0)), Ok(UpdateStep::Compute(_))), "no turn");
+        update.computed(change);
+        assert!(self.poll(update, at(0)).is_err(), "it waits for the commit");
     }
 
     /// Runs the commit until it has nothing to send.

@@ -1,9 +1,12 @@
 //! Tests of updates on the embedded store, in virtual time. Each test sets every reply, loss and delay.
 
+mod accesses;
 mod claims;
 mod client;
+mod commits;
 mod driven;
 mod losses;
+mod outcomes;
 mod shared;
 mod shared_random;
 

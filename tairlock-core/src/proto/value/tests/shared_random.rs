@@ -1,8 +1,8 @@
 //! Random runs of updates that share commits: each change is written once, or never, as its caller was told.
 
-use std::{collections::BTreeSet, sync::atomic::AtomicBool, task::Wake};
+use std::{collections::BTreeSet, sync::atomic::AtomicBool};
 
-use super::*;
+use super::{client::Notified, *};
 
 /// An update that appends its number to the value.
 struct Run {
@@ -11,21 +11,13 @@ struct Run {
     update: Option<Update>,
     /// The copy that the caller computes on, while it does.
     copy: Option<String>,
+    /// Like a runtime, the simulation polls only updates that were woken, so that a missing wake is found.
     notified: Arc<Notified>,
     wakeup_at: Timestamp,
     /// The commit that runs in the future of the caller.
     own_commit: Option<Task>,
     /// Whether the caller keeps its future and polls it no more.
     is_kept: bool,
-}
-
-/// Whether an update was woken. Like a runtime, the simulation polls no other, so that a missing wake is found.
-struct Notified(AtomicBool);
-
-impl Wake for Notified {
-    fn wake(self: Arc<Self>) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }
 
 /// A commit, and the request that it has sent.

@@ -1,0 +1,201 @@
+//! Tests of how updates end, and of the value that a client remembers.
+
+use super::{
+    client::{Client, server},
+    *,
+};
+use crate::{
+    Error,
+    proto::{UpdateResult, ValueCache},
+};
+
+fn stored(text: &str, version: u64) -> StoredValue {
+    StoredValue { value: bytes(text), version, write_id: None }
+}
+
+fn present(text: &str, version: u64) -> CachedValue {
+    CachedValue::Present(stored(text, version))
+}
+
+#[test]
+fn step_becomes_a_copy_an_end_or_an_error() {
+    let progress = |step: UpdateStep| step.progress(&request().key);
+    assert_eq!(progress(UpdateStep::Compute(Some(bytes("5")))).unwrap(), Some(Some(bytes("5"))));
+    assert_eq!(progress(UpdateStep::Committed).unwrap(), None);
+    assert!(matches!(progress(UpdateStep::Unknown(lost())), Err(Error::MaybeCommitted { .. })));
+}
+
+#[test]
+fn summary_counts_only_writes_of_the_own_change() {
+    let mut server = server();
+    let mut client = Client::new(&mut server);
+    let [mut writer, mut reader, mut dropped] = [(); 3].map(|()| client.update(&request()));
+    let mut compute = |client: &mut Client| {
+        client.append(&mut writer, "w", at(0));
+        client.compute(&mut reader, Change::Nothing);
+    };
+    // The first group is discarded, the second meets a conflict, and the third is committed.
+    compute(&mut client);
+    client.append(&mut dropped, "d", at(0));
+    drop(dropped);
+    server.do_now(request().overwrite(bytes("+"), write_id()));
+    for _ in 0..2 {
+        compute(&mut client);
+        client.commit(&mut server, at(0));
+    }
+    let summaries = [writer, reader].map(|mut update| {
+        assert!(client.poll(&mut update, at(0)).is_ok());
+        let summary = update.summary();
+        (summary.writes, summary.conflicts, summary.result)
+    });
+    let results = [(2, 1, Some(UpdateResult::Committed)), (0, 0, Some(UpdateResult::Unchanged))];
+    assert_eq!(summaries, results);
+}
+
+#[test]
+fn unchanged_update_runs_again_on_another_value() {
+    for (known, there, is_current) in [
+        (CachedValue::Absent, None, true),
+        (present("a", 7), Some(stored("a", 7)), true),
+        (present("a", 7), Some(stored("a", 8)), false),
+        (present("a", 7), Some(stored("b", 7)), false),
+    ] {
+        let mut server = Server::default();
+        if let Some(there) = there.clone() {
+            server.store.put_stored(request().key, there);
+        }
+        let mut client = Client { entry: entry(known), commit: None };
+        let mut update = client.update(&request());
+        client.compute(&mut update, Change::Nothing);
+        client.commit(&mut server, at(0));
+        let step = client.poll(&mut update, at(0));
+        assert_eq!(matches!(step, Ok(UpdateStep::Unchanged)), is_current, "{there:?}: {step:?}");
+    }
+}
+
+#[test]
+fn unchanged_update_trusts_no_earlier_reply() {
+    let mut server = server();
+    let mut client = Client::new(&mut server);
+    let [mut first, mut next] = [(); 2].map(|()| client.update(&request()));
+    client.append(&mut first, "a", at(0));
+    client.commit(&mut server, at(0));
+    server.do_now(request().overwrite(bytes("+"), write_id()));
+    client.compute(&mut next, Change::Nothing);
+    client.commit(&mut server, at(0));
+    assert_eq!(client.append(&mut next, "n", at(0)), "+");
+}
+
+#[test]
+fn cache_takes_only_a_newer_value_while_idle() {
+    let mut client = Client { entry: entry(present("a", 7)), commit: None };
+    let observe = |client: &Client, seen| {
+        client.entry.observe(seen);
+        client.entry.get().bytes()
+    };
+    for seen in [CachedValue::Unknown, present("b", 6), present("b", 7)] {
+        assert_eq!(observe(&client, seen), Some(bytes("a")));
+    }
+    assert_eq!(observe(&client, present("b", 8)), Some(bytes("b")));
+
+    let mut update = client.update(&request());
+    client.append(&mut update, "x", at(0));
+    assert_eq!(observe(&client, present("c", 9)), Some(bytes("b")), "a change waits");
+    assert!(matches!(client.commit.as_mut().unwrap().poll(at(0)), Step::Send { .. }));
+    assert_eq!(observe(&client, present("c", 9)), Some(bytes("b")), "a write is under way");
+}
+
+#[test]
+fn read_error_spares_a_later_update() {
+    let mut server = server();
+    let mut client = Client { entry: entry(CachedValue::Unknown), commit: None };
+    let [mut first, mut later] = [(); 2].map(|()| client.update(&request()));
+    assert!(client.poll(&mut first, at(0)).is_err());
+    server.deliveries = vec![Delivery::Refused(BackendErrorKind::Permission)];
+    client.commit(&mut server, at(0));
+    assert!(client.poll(&mut later, at(0)).is_err(), "it reads the value itself");
+    client.commit(&mut server, at(0));
+    assert_eq!(client.append(&mut later, "l", at(0)), "-");
+}
+
+#[test]
+fn transient_error_spares_a_member_with_time_left() {
+    let mut server = server();
+    let mut client = Client::new(&mut server);
+    let options = UpdateOptions { timeout: LIMIT, scope: CommitScope::All, runtime: 0 };
+    let mut updates = [0, 500, 501]
+        .map(|began| Update::new(Arc::clone(&client.entry), &request(), options, 1, at(began)));
+    for update in &mut updates {
+        client.append(update, "x", at(501));
+    }
+    server.deliveries = vec![Delivery::Refused(BackendErrorKind::NotReady)];
+    client.commit(&mut server, at(5_000));
+    let has_failed = updates.map(|mut update| {
+        matches!(client.poll(&mut update, at(5_000)), Ok(UpdateStep::Failed(Operation::Write, _)))
+    });
+    assert_eq!(has_failed, [true, true, false]);
+}
+
+#[test]
+fn late_update_attempts_only_if_it_has_not_lost() {
+    let mut server = server();
+    let mut client = Client::new(&mut server);
+    let [mut loser, mut late] = [(); 2].map(|()| client.update(&request()));
+    client.append(&mut loser, "x", at(0));
+    server.do_now(request().overwrite(bytes("+"), write_id()));
+    client.commit(&mut server, at(0));
+    let step = client.poll(&mut loser, at(5_000));
+    assert!(matches!(step, Ok(UpdateStep::Exhausted { attempts: 1, .. })), "{step:?}");
+    let until = client.poll(&mut late, at(5_000)).expect_err("it reads the value");
+    assert!(until > at(5_000), "a hot loop");
+}
+
+/// Lets a new update lose all of its `attempts`, from `now` on. Returns whether a pause preceded each computation.
+fn lose(client: &mut Client, attempts: u32, mut now: Timestamp) -> Vec<bool> {
+    let mut update = client.update(&request().max_attempts(attempts).unwrap());
+    let attempt = |_| {
+        let step = client.poll(&mut update, now);
+        now = step.as_ref().err().copied().unwrap_or(now);
+        assert!(step.is_ok() || client.poll(&mut update, now).is_ok(), "no turn");
+        update.computed(Change::Write(bytes("x")));
+        assert!(client.poll(&mut update, now).is_err());
+        // The server lacks every version that the client has seen.
+        let mut server = Server::default();
+        server.store.put_stored(request().key, stored("+", write_id().0));
+        client.commit(&mut server, now);
+        step.is_err()
+    };
+    let pauses = (0..attempts).map(attempt).collect();
+    assert!(matches!(client.poll(&mut update, now), Ok(UpdateStep::Exhausted { .. })));
+    pauses
+}
+
+#[test]
+fn update_with_a_claim_computes_before_its_pause() {
+    let mut client = Client::new(&mut server());
+    assert_eq!(lose(&mut client, 5, at(0)), [false, false, true, false, false]);
+}
+
+#[test]
+fn exhausted_update_leaves_no_claim_to_the_next() {
+    let mut client = Client::new(&mut server());
+    lose(&mut client, 3, at(0));
+    assert_eq!(lose(&mut client, 2, at(100)), [false, true]);
+}
+
+#[test]
+fn closed_client_makes_one_last_attempt_at_once() {
+    let mut server = server();
+    let values = Arc::new(ValueCache::default());
+    let mut client = Client { entry: values.recall(&request().key), commit: None };
+    client.entry.observe(server.there().into());
+    let mut update = client.update(&request());
+    client.append(&mut update, "x", at(0));
+    server.deliveries = vec![Delivery::Refused(BackendErrorKind::NotReady); 3];
+    let mut commit = client.commit.take().unwrap();
+    assert!(run(&mut commit, &mut server, at(0)).is_err(), "a pause");
+    values.close();
+    assert_eq!(run(&mut commit, &mut server, at(0)), Ok(CommitProgress::Ended));
+    assert!(matches!(client.poll(&mut update, at(0)), Ok(UpdateStep::Closed)));
+    assert_eq!(server.sent_ops.len(), 2);
+}

@@ -1,0 +1,193 @@
+//! Tests of the rules for claims in `docs/design/update-retries.md`, one decision at a time.
+
+use std::time::Duration;
+
+use super::{
+    conflicts::{ClaimOutcome, ClaimUse, Conflicts, Slice},
+    flight::Flight,
+    group::Group,
+};
+use crate::{
+    Key,
+    op::{Claim, Op, Response},
+    proto::{Event, StateMachine, Step, ValueAccess},
+    time::Timestamp,
+    token::random::SplitMix64,
+    value::ValueRequest,
+};
+
+const CLAIM: Claim = Claim { notice: Duration::ZERO, length: ms(4) };
+
+const fn ms(ms: u64) -> Duration {
+    Duration::from_millis(ms)
+}
+
+fn at(millis: u64) -> Timestamp {
+    Timestamp::from_nanos(0) + ms(1_000_000 + millis)
+}
+
+/// Returns a slice from 100 to 110 ms.
+fn slice(wait: Duration) -> Slice {
+    Slice { time: at(100)..at(110), wait }
+}
+
+/// Loses a write, and the `attempt` that follows it at once and ends `now`. Two fifths of the attempt are computation.
+///
+/// Returns the end of the pause, and the step ahead of the next write.
+fn lose_twice(
+    conflicts: &mut Conflicts,
+    attempt: Duration,
+    now: Timestamp,
+) -> (Timestamp, Option<ClaimUse>) {
+    let mut random = SplitMix64(1);
+    assert!(conflicts.on_conflict(0, &mut random, now - attempt).is_zero());
+    assert!(conflicts.claim_use(0, now - attempt * 3 / 5).is_none());
+    (now + conflicts.on_conflict(0, &mut random, now), conflicts.claim_use(0, now))
+}
+
+/// Begins `updates` updates without a break. Returns the step ahead of the last write.
+fn write_nonstop(conflicts: &mut Conflicts, updates: u32, now: Timestamp) -> Option<ClaimUse> {
+    let mut step = None;
+    for _ in 0..updates {
+        conflicts.on_committed(now);
+        step = conflicts.claim_use(0, now);
+    }
+    step
+}
+
+#[test]
+fn claim_grows_after_each_slice_in_vain() {
+    for (attempt, claims) in [
+        (10, [(20, 20), (80, 40), (320, 80), (500, 160), (500, 160)]),
+        (100, [(20, 200), (80, 400), (180, 800), (80, 900), (80, 900)]),
+    ] {
+        let mut conflicts = Conflicts::default();
+        assert!(lose_twice(&mut conflicts, ms(attempt), at(0)).1.is_none());
+        for (notice, length) in claims {
+            let (_, step) = lose_twice(&mut conflicts, ms(attempt), at(0));
+            let Some(ClaimUse::Claim { claim, .. }) = step else { panic!("{step:?}") };
+            assert_eq!(claim, Claim { notice: ms(notice), length: ms(length) });
+        }
+    }
+}
+
+#[test]
+fn loser_only_waits_after_32_conflicts() {
+    let mut conflicts = Conflicts::default();
+    lose_twice(&mut conflicts, ms(1), at(0));
+    for lost in (4..=32).step_by(2) {
+        let (again, step) = lose_twice(&mut conflicts, ms(1), at(0));
+        let Some(ClaimUse::Claim { limit, .. }) = step else { panic!("{step:?}") };
+        assert_eq!(limit, if lost < 32 { again } else { Timestamp::NEVER }, "{lost}");
+    }
+}
+
+#[test]
+fn loser_pauses_until_its_slice_is_near() {
+    let lose = |now| {
+        let mut conflicts = Conflicts::default();
+        lose_twice(&mut conflicts, ms(1), at(0));
+        conflicts.on_claimed(ClaimOutcome::Slice(slice(ms(100))));
+        match lose_twice(&mut conflicts, ms(1), now) {
+            (again, Some(ClaimUse::Wait(until))) => (again, Some(until)),
+            (again, Some(ClaimUse::Claim { .. })) => (again, None),
+            other => panic!("{other:?}"),
+        }
+    };
+    let (again, until) = lose(at(1));
+    assert_eq!(until, Some(again));
+    assert_eq!(lose(at(90)).1, Some(at(100)));
+    assert_eq!([79, 80].map(|time| slice(ms(100)).write_time(at(time))), [at(79), at(100)]);
+
+    let overlap = ms(1) / 2;
+    assert_eq!(lose(at(100)).1, Some(at(100) + overlap), "the last slice may end late");
+    assert_eq!(lose(at(110) - overlap).1, None, "no time is left in the slice");
+}
+
+#[test]
+fn nonstop_writer_writes_only_in_its_slices() {
+    let write = |updates, wait, now| {
+        let mut conflicts = Conflicts::default();
+        conflicts.on_claimed(ClaimOutcome::Slice(slice(ms(wait))));
+        write_nonstop(&mut conflicts, updates, at(now))
+    };
+    assert!(write(3, 100, 50).is_none());
+    assert!(matches!(write(4, 100, 50), Some(ClaimUse::Wait(until)) if until == at(100)));
+    assert!(write(4, 100, 100).is_none());
+    for (wait, length) in [(499, ms(5)), (500, ms(1))] {
+        let Some(ClaimUse::Claim { claim, .. }) = write(4, wait, 110) else { panic!("claims") };
+        assert_eq!(claim.rounded().length, length, "after a wait of {wait} ms");
+    }
+}
+
+#[test]
+fn early_pause_yields_to_a_nonstop_writers_slice() {
+    for (updates, has_slice, until) in [(4, true, Some(at(100))), (4, false, None), (0, true, None)]
+    {
+        let mut conflicts = Conflicts::default();
+        write_nonstop(&mut conflicts, updates, at(0));
+        if has_slice {
+            conflicts.on_claimed(ClaimOutcome::Slice(slice(ms(100))));
+        }
+        match lose_twice(&mut conflicts, ms(1), at(1)).1 {
+            Some(ClaimUse::Wait(time)) => assert_eq!(Some(time), until),
+            step => assert!(step.is_none() && until.is_none(), "{updates}: {step:?}"),
+        }
+    }
+}
+
+#[test]
+fn only_a_frequent_writer_checks_for_claims() {
+    for (writes, time, checks) in
+        [(31, 10, false), (32, 9, false), (32, 10, true), (32, 4_999, true), (32, 5_000, false)]
+    {
+        let mut conflicts = Conflicts::default();
+        write_nonstop(&mut conflicts, writes, at(0));
+        let step = conflicts.claim_use(0, at(time));
+        assert_eq!(matches!(step, Some(ClaimUse::Check(_))), checks, "{writes} in {time} ms");
+    }
+}
+
+/// Returns a request that `step` precedes. Its replies have a timeout of 300 ms.
+fn flight(step: ClaimUse) -> Flight {
+    let op = ValueRequest::new(Key::new("k").unwrap()).remove(1);
+    let access = ValueAccess::new(op, ms(300), Timestamp::NEVER, 1, at(0));
+    Flight::new(Group::default(), access, 0, Some(step), at(0))
+}
+
+#[test]
+fn check_ends_within_a_second_and_the_timeout() {
+    for (now, expected) in [(0, Some(ms(300))), (999, Some(ms(100))), (1_000, None)] {
+        let step = flight(ClaimUse::Check(CLAIM)).poll(at(now));
+        let Step::Send { op, timeout, .. } = step else { panic!("{step:?}") };
+        assert_eq!(matches!(op, Op::QueryTtl { .. }).then_some(timeout), expected, "at {now} ms");
+    }
+}
+
+#[test]
+fn key_with_a_ttl_above_a_second_is_no_claim() {
+    for (ttl, claims) in [(1_000, true), (1_001, false)] {
+        let mut flight = flight(ClaimUse::Check(CLAIM));
+        let Step::Send { id, .. } = flight.poll(at(0)) else { panic!("sends") };
+        let step = flight.advance(Some(Event::Reply(id, Ok(Response::Ttl(Some(ms(ttl)))))), at(0));
+        assert_eq!(matches!(step, Step::Send { op: Op::Claim(..), .. }), claims, "{step:?}");
+    }
+}
+
+#[test]
+fn write_waits_for_its_slice_or_else_its_pause() {
+    for (reply, slice, until) in [
+        (Response::SliceIn(ms(10)), Some(at(10)..at(15)), at(10)),
+        (Response::SliceIn(Duration::ZERO), None, at(7)),
+        (Response::Busy, None, at(7)),
+    ] {
+        let mut flight = flight(ClaimUse::Claim { claim: CLAIM, limit: at(7), pause: ms(7) });
+        let Step::Send { id, .. } = flight.poll(at(0)) else { panic!("sends") };
+        let step = flight.advance(Some(Event::Reply(id, Ok(reply))), at(0));
+        assert!(matches!(step, Step::Wait(time) if time == until), "{step:?}");
+        match flight.claimed {
+            Some(ClaimOutcome::Slice(granted)) => assert_eq!(Some(granted.time), slice),
+            other => assert!(matches!(other, Some(ClaimOutcome::NoSlice)) && slice.is_none()),
+        }
+    }
+}
