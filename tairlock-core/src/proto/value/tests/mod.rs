@@ -316,6 +316,7 @@ fn value_at_max_version_cannot_be_written() {
     server.store.put_stored(request().key, stored);
     let (over, _) = add_one(&mut update(CachedValue::Unknown), &mut server);
     assert!(matches!(over, UpdateStep::Failed(Operation::Write, _)), "{over:?}");
+    assert_eq!(server.sent_ops.len(), 1, "only the read is sent");
     let swapped = server.do_now(request().swap(bytes("6"), MAX_VERSION, write_id()));
     assert!(matches!(swapped, ValueOutcome::Failed(_)), "{swapped:?}");
     assert!(matches!(
