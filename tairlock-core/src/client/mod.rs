@@ -6,3 +6,5 @@ pub mod config;
 pub mod disabled;
 pub mod invalidations;
 pub mod state;
+#[cfg(test)]
+mod tests;

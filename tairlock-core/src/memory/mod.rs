@@ -17,6 +17,8 @@ mod fences;
 mod permits;
 mod queue;
 mod shared;
+#[cfg(test)]
+mod tests;
 mod tracking;
 mod values;
 

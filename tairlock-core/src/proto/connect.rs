@@ -292,4 +292,20 @@ mod tests {
         health.on_checked(true);
         assert_eq!(health, ConnectionHealth::Broken);
     }
+
+    #[test]
+    fn outage_spreads_clients_and_admits_one_attempt() {
+        let now = START + MAX_PAUSE;
+        let pauses = [1, 2, 3, 4, 5, 6, 7, 8].map(|seed| {
+            let mut backoff = ConnectBackoff::new(seed);
+            backoff.on_broken(None, START, START);
+            backoff.on_broken(None, now, now);
+            let next = backoff.admit(now).unwrap_err();
+            assert_eq!(backoff.admit(next), Ok(()));
+            assert_eq!(backoff.admit(next), Err(next + FIRST_PAUSE));
+            next.since(now)
+        });
+        assert!(pauses.iter().all(|pause| (FIRST_PAUSE / 2..FIRST_PAUSE).contains(pause)));
+        assert!(pauses.iter().any(|pause| pause.abs_diff(pauses[0]) > FIRST_PAUSE / 10));
+    }
 }

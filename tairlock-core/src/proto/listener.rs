@@ -193,4 +193,28 @@ mod tests {
             ListenerAccess::Unavailable(_)
         ));
     }
+
+    #[test]
+    fn pause_doubles_with_each_current_failure() {
+        let (mut listener, mut now) = (ListenerState::<()>::new(), Timestamp::from_nanos(1 << 40));
+        let error = BackendError::new(BackendErrorKind::Unreachable, "down");
+        for pause in [20, 40, 80, 160, 320, 640, 1_000, 1_000].map(Duration::from_millis) {
+            let ListenerAccess::Connect(generation, _) = listener.access(now) else {
+                panic!("no attempt before the pause of {pause:?}")
+            };
+            // The failure of an earlier connection does not count, and neither does a second report.
+            for failed in [generation - 1, generation, generation] {
+                listener.on_connect_failed(failed, error.clone(), now);
+            }
+            let early = listener.access(now + (pause - Duration::from_millis(1)));
+            assert!(matches!(early, ListenerAccess::Unavailable(_)), "{pause:?}");
+            now = now + pause;
+        }
+    }
+
+    #[test]
+    fn heartbeat_follows_the_timeout_up_to_a_limit() {
+        assert_eq!(heartbeat_interval(Duration::from_secs(1)), Duration::from_secs(5));
+        assert_eq!(heartbeat_interval(Duration::MAX), MAX_HEARTBEAT);
+    }
 }

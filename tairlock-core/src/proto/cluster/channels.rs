@@ -196,7 +196,7 @@ mod tests {
         let old = BackendError::from_server("ERR", "unknown command 'SSUBSCRIBE'");
         channels.on_failed(&request, &old, at(1));
         assert_eq!(channels.request(&key(2), &node(2), at(2)), []);
-        assert_eq!(channels.request(&key(2), &node(2), at(2) + REFUSED_PAUSE).len(), 1);
+        assert_eq!(channels.request(&key(2), &node(2), at(1) + REFUSED_PAUSE).len(), 1);
     }
 
     #[test]
@@ -215,5 +215,34 @@ mod tests {
         let requests = channels.request(&other, &node(1), later);
         let changes: Vec<_> = requests.iter().map(|request| request.subscribes).collect();
         assert_eq!((changes, channels.by_slot.len()), (vec![false, true], MAX_CHANNELS));
+    }
+
+    #[test]
+    fn request_is_repeated_until_it_is_confirmed() {
+        let mut channels = SlotChannels::new(PubSubChannel::generate());
+        let requests = channels.request(&key(1), &node(1), at(0));
+        assert_eq!(channels.request(&key(1), &node(1), at(0) + CONFIRMATION_TIMEOUT), requests);
+        assert_eq!(channels.subscribed_at(&node(1)), None);
+        let subscribed = Invalidation::SlotSubscribed(slot(key(1).as_bytes()));
+        assert_eq!(channels.on_push(&node(1), subscribed), [subscribed]);
+        assert_eq!(channels.on_push(&node(1), subscribed), [], "the second confirmation");
+        assert_eq!(channels.subscribed_at(&node(1)), Some(&requests[0].channel));
+        assert_eq!(channels.subscribed_at(&node(2)), None);
+    }
+
+    #[test]
+    fn failure_spares_confirmed_and_other_requests() {
+        let mut channels = SlotChannels::new(PubSubChannel::generate());
+        let [confirmed, moved, _pending] =
+            [1, 2, 3].map(|number| channels.request(&key(number), &node(1), at(0)).remove(0));
+        channels.on_push(&node(1), Invalidation::SlotSubscribed(slot(key(1).as_bytes())));
+        channels.request(&key(2), &node(2), at(0));
+        for request in [confirmed, moved] {
+            let error = BackendError::new(BackendErrorKind::Timeout, "no reply");
+            channels.on_failed(&request, &error, at(1));
+        }
+        for (number, port) in [(1, 1), (2, 2), (3, 1)] {
+            assert_eq!(channels.request(&key(number), &node(port), at(2)), [], "{number}");
+        }
     }
 }

@@ -229,3 +229,29 @@ fn renewals_are_confirmed_per_node() {
         assert_eq!(answer, Ok(if here { Response::Renewed } else { few.clone() }), "{name}");
     }
 }
+
+#[test]
+fn node_that_replies_again_is_no_longer_last() {
+    let mut topology = known();
+    let batch = || Op::RenewBatch((0..20).map(|number| renewal(&format!("k{number}"))).collect());
+    for (kind, first) in [(BackendErrorKind::Timeout, 2), (BackendErrorKind::WrongType, 1)] {
+        let mut cluster_request = ClusterRequest::new(batch());
+        let requests = cluster_request.next_requests(&mut topology);
+        let request = requests.iter().find(|request| request.to == node(1)).unwrap();
+        cluster_request.on_reply(request, Err(BackendError::new(kind, "no")), &mut topology);
+        assert_eq!(ClusterRequest::new(batch()).next_requests(&mut topology)[0].to, node(first));
+    }
+}
+
+#[test]
+fn reply_that_does_not_fit_is_not_sent_again() {
+    let elsewhere = |code| Err(server_error(code, &format!("{} h:7", slot(b"other"))));
+    for reply in [elsewhere("MOVED"), elsewhere("ASK"), Ok(Response::Batch(Vec::new()))] {
+        let mut topology = known();
+        let mut cluster_request = ClusterRequest::new(Op::RenewBatch(vec![renewal("a")]));
+        let request = cluster_request.next_requests(&mut topology).remove(0);
+        assert_eq!(topology.primary_of(&Key::new("a").unwrap()), Some(&request.to));
+        cluster_request.on_reply(&request, reply.clone(), &mut topology);
+        assert!(cluster_request.next_requests(&mut topology).is_empty(), "{reply:?}");
+    }
+}

@@ -111,3 +111,49 @@ fn observer_reports_an_outage_and_its_end() {
     observed.queue.close();
     assert!(matches!(observed.watch.poll(at(110_000)), Step::Done(None)));
 }
+
+#[test]
+fn observer_reads_again_just_after_the_expiry() {
+    let mut observed = Observed::new();
+    observed.elect("a", 300, at(0));
+    _ = observed.next(at(0), at(0));
+    let (now, dead) = observed.next(at(0), at(1_000));
+    assert_eq!((now, leader(dead)), (at(301), None));
+}
+
+#[test]
+fn holder_without_a_term_is_reported_after_rereads() {
+    let mut observed = Observed::new();
+    observed.store.put(key(), token("foreign"));
+    let (now, foreign) = observed.next(at(0), at(100));
+    assert_eq!(leader(foreign), Some(token("foreign")));
+    assert!(now >= at(5), "the reads are apart");
+}
+
+#[test]
+fn only_a_transient_error_gets_a_second_read() {
+    let mut down = Observed::new();
+    down.is_down = true;
+    let mut foreign = Observed::new();
+    foreign.store.put_foreign(key());
+    for (mut observed, reported_at) in [(down, at(200)), (foreign, at(0))] {
+        let (now, output) = observed.next(at(0), at(1_000));
+        assert!(matches!(output, Some(Err(_))), "{output:?}");
+        assert_eq!(now, reported_at);
+    }
+}
+
+#[test]
+fn change_during_a_read_leads_to_another_one() {
+    let Observed { mut watch, mut store, .. } = Observed::new();
+    let Step::Send { id, op, .. } = watch.poll(at(0)) else { panic!("reads") };
+    watch.handle(Event::KeyChanged, at(1));
+    let vacant = store.apply(&op, at(1));
+    watch.handle(Event::Reply(id, vacant.clone()), at(1));
+    assert!(matches!(watch.poll(at(1)), Step::Done(Some(Ok(None)))));
+    assert!(matches!(watch.poll(at(1)), Step::Wait(until) if until == at(5)));
+    assert!(matches!(watch.poll(at(5)), Step::Send { .. }));
+    // The reply to the first read does not answer the second.
+    watch.handle(Event::Reply(id, vacant), at(6));
+    assert!(matches!(watch.poll(at(6)), Step::Wait(Timestamp::NEVER)));
+}

@@ -16,6 +16,7 @@ mod queue_entry;
 mod queue_hints;
 mod releases;
 mod renewals;
+mod requests;
 #[cfg(tairlock_shuttle)]
 mod schedules;
 mod server_queue;

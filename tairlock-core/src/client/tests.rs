@@ -1,0 +1,86 @@
+//! Tests of a client's options, of its close, and of its listener's connection.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{
+    config::{ClientConfig, ClientOptions},
+    invalidations::Invalidations,
+    state::ClientState,
+};
+use crate::{
+    BackendError, BackendErrorKind, CommandSet, ConfigError, Key,
+    options::Timeouts,
+    proto::{Invalidation, ListenerAccess},
+    time::Timestamp,
+    wait_queue::{Notification, Ticket, WaitQueue},
+};
+
+const NOW: Timestamp = Timestamp::from_nanos(1 << 40);
+
+/// Returns a listener that is about to connect, the generation of that connection, and a waiter.
+fn connecting() -> (Invalidations<&'static str>, u64, Ticket) {
+    let queue = Arc::<WaitQueue>::default();
+    let ticket = queue.join(&Key::new("k").unwrap());
+    let listener = Invalidations::new(queue);
+    let ListenerAccess::Connect(generation, _) = listener.access(NOW) else { panic!("connects") };
+    (listener, generation, ticket)
+}
+
+#[test]
+fn valid_options_reach_the_detection() {
+    let (prefix, command_set) = (b"app:".to_vec(), CommandSet::Scripts);
+    let options = ClientConfig { prefix, command_set, ..ClientConfig::default() }.validate();
+    let detection = options.unwrap().detection();
+    assert_eq!((&*detection.prefix, detection.command_set), (b"app:".as_slice(), command_set));
+
+    let timeouts = Timeouts { response: Duration::ZERO, ..Timeouts::default() };
+    let error = ClientConfig { timeouts, ..ClientConfig::default() }.validate().unwrap_err();
+    assert_eq!(error, ConfigError::ZeroTimeout { what: "response" });
+}
+
+#[test]
+fn clients_and_state_machines_get_different_seeds() {
+    let options = ClientOptions::default();
+    assert_ne!(options.seed(), options.seed());
+    let client = ClientState::new(options, 7);
+    assert_ne!(client.next_seed(), client.next_seed());
+}
+
+#[test]
+fn close_rejects_operations_and_ends_waits() {
+    let client = ClientState::new(ClientOptions::default(), 7);
+    let ticket = client.queue.join(&Key::new("k").unwrap());
+    client.close();
+    assert!(client.is_closed() && ticket.view().is_closed());
+}
+
+#[test]
+fn new_connection_notifies_waiters_and_is_closed() {
+    let (listener, generation, ticket) = connecting();
+    listener.on_connected(generation, "connection");
+    assert_eq!(ticket.take_event(), Some(Notification::KeyChanged));
+    assert_eq!(listener.close(), Some("connection"));
+}
+
+#[test]
+fn failed_connection_explains_the_missing_listener() {
+    let (listener, generation, _ticket) = connecting();
+    let denied = BackendError::new(BackendErrorKind::Permission, "NOPERM");
+    listener.on_connect_failed(generation, denied.clone(), NOW);
+    assert!(matches!(listener.access(NOW), ListenerAccess::Unavailable(error) if error == denied));
+}
+
+#[test]
+fn missing_reply_ends_the_listeners_connection() {
+    use BackendErrorKind::{Timeout, Unreachable, WrongType};
+    for (kind, is_lost) in [(Timeout, true), (Unreachable, true), (WrongType, false)] {
+        let (listener, generation, ticket) = connecting();
+        listener.on_connected(generation, "connection");
+        listener.on_invalidation(generation, Invalidation::Subscribed, NOW);
+        _ = ticket.take_event();
+        listener.on_reply::<()>(generation, &Err(BackendError::new(kind, "no")), NOW);
+        assert_eq!(matches!(listener.access(NOW), ListenerAccess::Unavailable(_)), is_lost);
+        assert_eq!(ticket.take_event() == Some(Notification::KeyChanged), is_lost);
+        assert_eq!(ticket.view().can_use_queue(NOW), !is_lost);
+    }
+}
