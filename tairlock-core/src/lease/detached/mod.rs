@@ -9,9 +9,7 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
 use super::Lease;
 use crate::{
-    ConfigError, Confirm, Key, LockKind, Permits, Token, Ttl,
-    options::HoldLimits,
-    time::Timestamp,
+    ConfigError, Confirm, Key, LockKind, Permits, Token, Ttl, options::HoldLimits, time::Timestamp,
 };
 
 /// The first field of the text of a plain lock's lease. Clients without leases of permits read it too.
