@@ -166,12 +166,12 @@ impl Builder {
 }
 
 /// Ports that look free. They lie below those that the kernel gives to outgoing connections: while
-/// a server is down for a restart, nothing else may get its port. A cluster's bus (port + 10,000)
-/// stays in range as well. Whether a port *is* free shows when the server binds it.
+/// a server is down for a restart, nothing else may get its port. So does a cluster's bus (port + 10,000),
+/// because closed connections keep their ports for a minute. Whether a port *is* free shows when the server binds it.
 fn ports() -> impl Iterator<Item = u16> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     const FIRST: u32 = 11_000;
-    const COUNT: u32 = 21_000;
+    const COUNT: u32 = 10_000;
     // Test processes that run side by side begin far from each other.
     let begin = process::id().wrapping_mul(1_021);
     std::iter::repeat_with(move || begin.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)))
@@ -195,9 +195,10 @@ mod tests {
     }
 
     #[test]
-    fn ports_stay_below_the_ephemeral_range() {
-        for port in ports().take(100) {
-            assert!((11_000..32_000).contains(&port), "{port}");
+    fn ports_and_their_buses_stay_below_the_ephemeral_range() {
+        // All of them, because the first depends on the process.
+        for port in ports().take(25_000) {
+            assert!(port >= 1_024 && port + 10_000 < 32_768, "{port}");
         }
     }
 }
