@@ -52,10 +52,10 @@ impl StateMachine for SingleRequest {
                 let ends_at = *self.ends_at.get_or_insert(now + self.timeout);
                 Step::Send { id, channel: (), op: self.op.clone(), timeout: ends_at.since(now) }
             }
-            State::Finished(output) if output.is_some() => {
+            State::Finished(output) => {
                 output.take().map_or(Step::Wait(Timestamp::NEVER), Step::Done)
             }
-            State::InFlight(_) | State::Finished(_) => Step::Wait(Timestamp::NEVER),
+            State::InFlight(_) => Step::Wait(Timestamp::NEVER),
         }
     }
 

@@ -190,12 +190,15 @@ impl Label {
     /// Returns the default label: `host:pid` of this process.
     #[must_use]
     pub fn from_process() -> Self {
-        let mut host = crate::time::host_name();
+        Self::of_process(crate::time::host_name(), std::process::id())
+    }
+
+    fn of_process(mut host: String, id: u32) -> Self {
         host.retain(|c| !c.is_control());
         while host.len() > Self::MAX_LEN - 16 {
             host.pop();
         }
-        Self(Some(format!("{host}:{}", std::process::id()).into()))
+        Self(Some(format!("{host}:{id}").into()))
     }
 }
 
@@ -208,6 +211,13 @@ impl Default for Label {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_host_name_leaves_room_for_the_process_id() {
+        let label = Label::of_process(format!("a\n{}", "b".repeat(300)), u32::MAX);
+        let kept = format!("a{}:4294967295", "b".repeat(Label::MAX_LEN - 17));
+        assert_eq!(label, Label::new(&kept).unwrap());
+    }
 
     #[test]
     fn token_has_its_label_and_is_unique() {

@@ -173,7 +173,7 @@ impl Conflicts {
             return None;
         }
         if let Some(pause) = self.deferred_pause.take() {
-            return Some(self.instead_of(pause, now));
+            return self.instead_of(pause, now);
         }
         if self.loser.is_none() {
             let is_prompt = now.since(self.committed_at) <= self.attempt_time;
@@ -194,12 +194,12 @@ impl Conflicts {
     }
 
     /// Returns the step of an update that keeps losing. Other clients may need no slices, so it still tries after `pause`.
-    fn instead_of(&mut self, pause: Duration, now: Timestamp) -> ClaimUse {
+    fn instead_of(&mut self, pause: Duration, now: Timestamp) -> Option<ClaimUse> {
         let (is_nonstop, shortest) = (self.is_nonstop(), self.shortest_slice());
-        let Some(loser) = &mut self.loser else { return ClaimUse::Wait(now + pause) };
+        let loser = self.loser.as_mut()?;
         let waits = is_nonstop || loser.conflicts >= CONFLICTS_BEFORE_WAIT;
         let limit = if waits { Timestamp::NEVER } else { now + pause };
-        match &self.slice {
+        Some(match &self.slice {
             Some(slice) if now < slice.time.start => ClaimUse::Wait(slice.write_time(limit)),
             Some(slice) if now + OVERLAP < slice.time.end => ClaimUse::Wait(now + OVERLAP),
             _ => {
@@ -211,7 +211,7 @@ impl Conflicts {
                 let notice = (FIRST_NOTICE * growth * growth).min(MAX_NOTICE).min(room);
                 ClaimUse::Claim { claim: Claim { notice, length }, limit, pause }
             }
-        }
+        })
     }
 
     fn claim_of_frequent_writer(&self) -> Claim {
