@@ -158,3 +158,6 @@ fn by_another(op: &Op) -> Op {
     }
     op
 }
+
+#[cfg(test)]
+mod tests;

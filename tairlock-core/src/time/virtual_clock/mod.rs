@@ -303,3 +303,6 @@ impl Drop for VirtualSleep {
         _ = self.clock.with(|state| state.timers.remove(&(self.at, self.id)));
     }
 }
+
+#[cfg(test)]
+mod tests;
