@@ -52,6 +52,16 @@ pub fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     assert!(outcome.is_ok(), "never: {what}");
 }
 
+/// Waits for the next renewal of `lease`.
+///
+/// # Panics
+/// If there is none within [`HANG_TIMEOUT`].
+#[track_caller]
+pub fn await_renewal(lease: &tairlock_core::Lease) {
+    let before = lease.valid_until();
+    wait_until("a renewal", || lease.valid_until() > before);
+}
+
 /// Polls `query` until it returns `Ok`. After [`HANG_TIMEOUT`], returns its last `Err`.
 pub(crate) fn poll<T, E>(mut query: impl FnMut() -> Result<T, E>) -> Result<T, E> {
     let end = Instant::now() + HANG_TIMEOUT;

@@ -159,6 +159,8 @@ fn quorum_lease_outlives_the_limit_of_clients(driver: &dyn Driver) {
     let ttl = scaled_ms(1_500);
     let guard = take(&*client, &LockOptions::new("k").ttl(ttl));
     assert_eq!(guard.lease().wait_lost(Duration::from_millis(ttl * 2)), None);
+    // A renewal has the only connections, and a release at that moment is left to the background.
+    tairlock_tests::real_time::await_renewal(guard.lease());
     assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
 }
 

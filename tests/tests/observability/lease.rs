@@ -152,7 +152,10 @@ fn missing_replicas_are_logged_before_the_loss(driver: &dyn Driver) {
     assert_eq!(recorded[0].fields["fault"], "0 of 1 copies had it in time");
     drop(store);
 
-    assert!(matches!(client.acquire(&options), Err(Error::NotReplicated { .. })));
+    // The lease worker releases the key of the lost lease.
+    wait_until("the key is gone", || client.inspect(name.as_bytes()).expect("a reply").is_none());
+    let outcome = client.acquire(&options).map(drop);
+    assert!(matches!(outcome, Err(Error::NotReplicated { .. })), "{outcome:?}");
     assert_eq!(acquires(name, "not_replicated"), 1.0);
 }
 

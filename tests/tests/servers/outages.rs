@@ -9,7 +9,7 @@ use tairlock::ReleaseOutcome;
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     driver::{Config, Driver, LockOptions},
-    real_time::wait_until,
+    real_time::{await_renewal, wait_until},
     test_server::TestServer,
 };
 
@@ -170,5 +170,7 @@ fn lease_outlives_the_limit_of_clients(driver: &dyn Driver) {
     let ttl = Duration::from_millis(1_500);
     let guard = take(&*client, &LockOptions::new("k").ttl(1_500));
     assert_eq!(guard.lease().wait_lost(ttl * 2), None);
+    // A renewal has the only connection, and a release at that moment is left to the background.
+    await_renewal(guard.lease());
     assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
 }

@@ -54,6 +54,9 @@ impl ManageConnection for SlotManager {
     }
 }
 
+/// A slot that is checked out.
+type Slot = PooledConnection<SlotManager>;
+
 /// The pool for commands. Connections are opened on demand, and the last used is used first.
 pub(crate) struct ManagedPool {
     /// Created when it is first used, because it needs a thread.
@@ -101,7 +104,7 @@ impl ManagedPool {
     }
 
     /// Checks a slot out, after waiting for a free one for at most `timeout`.
-    fn slot(&self, timeout: Duration) -> Result<PooledConnection<SlotManager>, BackendError> {
+    fn slot(&self, timeout: Duration) -> Result<Slot, BackendError> {
         let is_exhausted = || {
             let size = self.size;
             let text = format!(
@@ -111,7 +114,21 @@ impl ManagedPool {
         };
         // In an outage, all connections are taken by callers that try to connect.
         let error = |_| self.connector.backoff.outage().unwrap_or_else(is_exhausted);
-        self.pool()?.get_timeout(timeout).map_err(error)
+        let slot = self.pool()?.get_timeout(timeout).map_err(error)?;
+        // A slot whose connection was refused is the last used. It would hide the open ones for as long as the server refuses.
+        Ok(if self.connector.is_open(&slot) { slot } else { self.idle_open_slot().unwrap_or(slot) })
+    }
+
+    /// Checks an idle slot out that has a connection.
+    fn idle_open_slot(&self) -> Option<Slot> {
+        let (pool, mut closed) = (self.pool.get()?, Vec::new());
+        loop {
+            let slot = pool.try_get()?;
+            if self.connector.is_open(&slot) {
+                return Some(slot);
+            }
+            closed.push(slot);
+        }
     }
 
     /// Uses a slot, after waiting for a free one for at most `timeout`.
@@ -149,15 +166,12 @@ impl Connection for ManagedPool {
         op: &Op,
         timeout: Duration,
     ) -> Option<Result<Response, BackendError>> {
-        let mut slot = self.pool.get()?.try_get()?;
-        let options = CallOptions::default();
-        let is_open = self.connector.is_open(&slot);
-        is_open.then(|| self.connector.execute(&mut slot, op, options, timeout))
+        let mut slot = self.idle_open_slot()?;
+        Some(self.connector.execute(&mut slot, op, CallOptions::default(), timeout))
     }
 
     fn is_open(&self) -> bool {
-        let slot = self.pool.get().and_then(Pool::try_get);
-        slot.is_some_and(|slot| self.connector.is_open(&slot))
+        self.idle_open_slot().is_some()
     }
 
     fn connect_within(&self, timeout: Duration) -> Result<(), BackendError> {

@@ -5,6 +5,7 @@ mod lasting_error_after_limit_of_clients;
 #[cfg(feature = "tokio")]
 mod lease_without_its_thread;
 mod lock_kept_by_unpolled_waiter;
+mod open_connection_left_unused;
 mod permit_granted_but_not_stored;
 mod places_lost_without_publish;
 mod resize_undone_by_late_release;

@@ -1,0 +1,35 @@
+//! A blocking client of a server at its limit of clients: a refused connection does not hide the open one.
+
+use std::{thread, time::Duration};
+
+use tairlock_tests::{
+    HANG_TIMEOUT, Proxy, Server,
+    driver::{BlockingDriver, LockOptions},
+    proxy::Fault,
+    real_time::scaled_ms,
+};
+
+use crate::{client_at, take};
+
+#[test]
+fn refused_connection_hides_no_open_one() {
+    // The random pauses of the second call decide which slot returns to the pool last.
+    (0..5).for_each(|_| two_calls_at_once());
+}
+
+fn two_calls_at_once() {
+    let server = Server::redis7().start().expect("a server");
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let client = client_at(&BlockingDriver::default(), proxy.url());
+    let limit = redis::cmd("CONFIG").arg(&["SET", "maxclients", "1"]).exec(&mut server.cli());
+    limit.expect("a limit");
+    proxy.clear();
+    proxy.once("SET", Fault::Delay(Duration::from_millis(400)));
+    let lock = |key| LockOptions::new(key).wait(scaled_ms(3_000));
+    thread::scope(|scope| {
+        let first = client.another();
+        scope.spawn(move || drop(take(&*first, &lock("first"))));
+        assert!(proxy.wait_for("SET", 1, HANG_TIMEOUT), "the first call has the open connection");
+        drop(take(&*client, &lock("second")));
+    });
+}
