@@ -160,5 +160,5 @@ pub(super) fn expiry(command: Command, expiry: Expiry) -> Command {
 
 /// Returns the lifetime in milliseconds, at least 1. Some servers take 0 for "at once", and others reject it.
 pub(super) fn millis(lifetime: std::time::Duration) -> u64 {
-    u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX >> 11).max(1)
+    super::queue::millis(lifetime).max(1)
 }

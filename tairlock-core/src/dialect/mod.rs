@@ -166,3 +166,6 @@ fn in_transaction() -> BackendError {
                 that nothing else uses";
     BackendError::ambiguous(BackendErrorKind::UnexpectedReply, text)
 }
+
+#[cfg(test)]
+mod tests;

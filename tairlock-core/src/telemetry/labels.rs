@@ -83,3 +83,22 @@ pub(super) const fn release(release: Option<ReleaseOutcome>) -> &'static str {
         None => REFUSED,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{BackendError, Key, LockKind};
+
+    #[test]
+    fn rare_refusals_have_labels_of_their_own() {
+        let key = || Key::new("k").unwrap();
+        let error = BackendError::new(BackendErrorKind::NoQuorum, "1 of 3");
+        let (wanted, found) = (LockKind::Exclusive, LockKind::ReadWrite);
+        let errors = [
+            Error::NoQuorum { key: key(), error },
+            Error::OtherKind { key: key(), wanted, found },
+            Error::NoDefaultClient,
+        ];
+        assert_eq!(errors.each_ref().map(refusal), ["no_quorum", "other_kind", "no_client"]);
+    }
+}

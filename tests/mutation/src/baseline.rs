@@ -32,7 +32,8 @@ pub(crate) struct Test {
 /// Returns the tests of `program`. They run only if it was built since the last time.
 pub(crate) fn tests(program: &Program, folder: &Path, jobs: usize) -> Result<Vec<Test>> {
     let suite = program.suite;
-    let path = folder.join(format!("baseline-{}-{}.json", suite.level.name(), suite.target));
+    // Two suites may have one target.
+    let path = folder.join(format!("baseline-{}-{}.json", suite.target, suite.prefixes.len()));
     let built = fs::metadata(&program.path)?.modified()?;
     let key = format!("{built:?} {:?} {:?}", suite.prefixes, suite.environment);
     let cached = serde_json::from_slice::<(String, _)>(&fs::read(&path).unwrap_or_default());

@@ -44,7 +44,8 @@ impl Search {
 
         let (mut spent, mut passed) = (Duration::ZERO, 0);
         for (at, test) in tests.iter().enumerate() {
-            let is_due = at == 0 || broadest == Some(&test.title);
+            let is_exhaustive = test.program.suite.is_exhaustive && is_meant(&test);
+            let is_due = at == 0 || is_exhaustive || broadest == Some(&test.title);
             if !is_due && spent + test.baseline.time > self.budget {
                 continue;
             }

@@ -25,10 +25,20 @@ pub(crate) struct Suite {
     pub(crate) harmless: Option<&'static str>,
     /// The folders whose mutants meet the broadest of these tests, whatever the budget is.
     pub(crate) folders: &'static [&'static str],
+    /// Whether those mutants meet all of these tests.
+    pub(crate) is_exhaustive: bool,
 }
 
 const fn all(level: Level, target: &'static str) -> Suite {
-    Suite { level, target, prefixes: &[], environment: &[], harmless: None, folders: &[] }
+    Suite {
+        level,
+        target,
+        prefixes: &[],
+        environment: &[],
+        harmless: None,
+        folders: &[],
+        is_exhaustive: false,
+    }
 }
 
 pub(crate) const UNIT: Suite = Suite {
@@ -69,8 +79,14 @@ static SUITES: &[Suite] = &[
         ..all(Level::Servers, "conformance")
     },
     all(Level::Servers, "servers"),
+    Suite {
+        prefixes: &["subscriber::"],
+        folders: &["redis/"],
+        is_exhaustive: true,
+        ..all(Level::Servers, "servers")
+    },
     all(Level::Servers, "updates"),
-    all(Level::Servers, "observability"),
+    Suite { folders: &["telemetry/"], is_exhaustive: true, ..all(Level::Servers, "observability") },
     all(Level::Servers, "confirmation"),
     all(Level::Servers, "not_acquired"),
     all(Level::Servers, "deployments"),

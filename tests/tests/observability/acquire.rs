@@ -23,6 +23,7 @@ for_each_driver!(
     thousand_keys_share_a_metric_name,
     lock_without_name_is_unnamed,
     dropped_guard_is_recorded_as_released,
+    first_acquire_shows_described_metrics_at_zero,
 );
 
 fn grant_records_a_wait_and_a_hold(driver: &dyn Driver) {
@@ -191,4 +192,14 @@ fn dropped_guard_is_recorded_as_released(driver: &dyn Driver) {
     wait_until("it is released", || recorder::outcomes("tairlock.hold", name) == ["released"]);
     assert_eq!(count("tairlock_releases_total", name, &[("outcome", "released")]), 1.0);
     assert_eq!(count("tairlock_held", name, &[]), 0.0);
+}
+
+fn first_acquire_shows_described_metrics_at_zero(driver: &dyn Driver) {
+    let name = name(driver, "zeros");
+    let client = client(driver, &TestServer::memory());
+    let _guard = take(&*client, &options(name));
+    let (text, loss) =
+        (text(), format!("tairlock_losses_total{{name=\"{name}\",reason=\"taken\"}} 0"));
+    assert!(text.contains(&loss), "Prometheus sees the first loss as an increase: {text}");
+    assert!(text.contains("# HELP tairlock_losses_total Leases"), "{text}");
 }

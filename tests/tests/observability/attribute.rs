@@ -198,3 +198,30 @@ async fn lock_all_records_a_hold_per_lock() {
     assert_eq!(acquires("several", "granted"), 2.0);
     assert_eq!(recorder::outcomes("tairlock.hold", "several"), ["released", "released"]);
 }
+
+/// Returns whether an event has this `message`, and an error that contains `says`.
+fn is_logged(message: &str, says: &str) -> bool {
+    recorder::store().events.iter().any(|event| {
+        let has = |field, text| event.fields.get(field).map_or("", String::as_str).contains(text);
+        event.level == tracing::Level::ERROR && has("message", message) && has("error", says)
+    })
+}
+
+#[test]
+fn error_that_a_function_cannot_return_is_logged() {
+    #[distributed_lock(key = "unreportable", using = client, on_busy = skip)]
+    fn job(client: &tairlock_sync::Client) {}
+
+    recorder::listen();
+    let client = tairlock_sync::Client::in_memory();
+    assert!(client.close());
+    job(&client);
+    assert!(is_logged("lock error discarded", "closed"));
+}
+
+#[test]
+fn restart_of_the_lease_worker_is_logged() {
+    recorder::listen();
+    tairlock_core::telemetry::log_worker_restart();
+    assert!(is_logged("the lease worker panicked", ""));
+}

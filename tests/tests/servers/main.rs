@@ -24,6 +24,7 @@ mod push;
 mod queue;
 mod regressions;
 mod renewal;
+mod subscriber;
 mod values;
 mod watch;
 

@@ -100,7 +100,7 @@ fn timers_of_one_instant_all_fire_unless_they_are_dropped() {
 
 #[test]
 #[should_panic = "which the test has not moved"]
-fn call_panics_only_if_nobody_has_moved_the_clock() {
+fn call_panics_only_if_the_clock_stands_still() {
     let ((clock, _), (task, waker)) = (clocks(), Task::new());
     let mut sleep = VirtualClock::sleep_until(&clock, ORIGIN + 9 * SECOND);
     let mut survives = || {

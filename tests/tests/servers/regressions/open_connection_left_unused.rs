@@ -20,7 +20,7 @@ fn refused_connection_hides_no_open_one() {
 fn two_calls_at_once() {
     let server = Server::redis7().start().expect("a server");
     let proxy = Proxy::start(server.addr()).expect("a proxy");
-    let client = client_at(&BlockingDriver::default(), proxy.url());
+    let client = client_at(&BlockingDriver, proxy.url());
     let limit = redis::cmd("CONFIG").arg(&["SET", "maxclients", "1"]).exec(&mut server.cli());
     limit.expect("a limit");
     proxy.clear();

@@ -1,0 +1,126 @@
+//! Tests of the conclusions that detection draws from the list of commands and from probes.
+
+use super::*;
+
+const DENIED: &str = "NOPERM this user has no permissions to run the 'eval' command";
+const OTHER_KEYS: &str = "NOPERM this user has no permissions to access one of the keys";
+
+/// Finishes a detection. `reply` answers each command, by its words.
+fn finish((detection, batch): (Detection, Batch), reply: impl Fn(&str) -> Reply) -> Capabilities {
+    let replies: Vec<_> = batch.iter().map(|command| reply(&words(command))).collect();
+    detection.finish(&replies).unwrap()
+}
+
+/// Returns the reply to `command`, which is `COMMAND INFO`, of a server that has the commands `known`.
+fn list(command: &str, known: &[&str]) -> Vec<Reply> {
+    let entry = |name| if known.contains(&name) { word(name, &[]) } else { Reply::Nil };
+    command.split(' ').skip(2).map(entry).collect()
+}
+
+fn release(capabilities: &Capabilities) -> &'static str {
+    capabilities.encoding(OpKind::Release).name()
+}
+
+#[test]
+fn list_decides_where_probes_are_refused_unless_it_is_incomplete() {
+    for (omitted, expected) in [(0, "CAD"), (1, "DELIFEQ")] {
+        let capabilities = finish(Detection::start(&key()), |command| {
+            if !command.starts_with("COMMAND") {
+                return error(OTHER_KEYS);
+            }
+            let mut entries = list(command, &["cad", "evalsha"]);
+            entries.truncate(entries.len() - omitted);
+            Reply::Array(entries)
+        });
+        assert_eq!(release(&capabilities), expected);
+    }
+}
+
+#[test]
+fn undecided_probe_rules_out_nothing() {
+    let capabilities = finish(Detection::start(&key()), |_| error("LOADING wait"));
+    assert_eq!(OpKind::ALL.map(|kind| capabilities.index(kind)), [0; OpKind::COUNT]);
+    assert!(OpKind::ALL.into_iter().all(|kind| !capabilities.is_unsupported(kind)));
+}
+
+#[test]
+fn only_the_expected_errors_of_set_decide_about_its_options() {
+    let interpret = OpKind::Acquire.encodings()[0].probe().unwrap().interpret;
+    let replies = ["ERR value is not an integer", "ERR syntax error", "LOADING wait"];
+    assert_eq!(
+        replies.map(|line| interpret(&error(line))),
+        [Support::Yes, Support::No, Support::Unknown]
+    );
+}
+
+#[test]
+fn careful_detection_keeps_the_last_encoding_of_each_kind() {
+    let capabilities = finish(Detection::start_careful(&key(), false), |_| error("LOADING wait"));
+    assert_eq!(release(&capabilities), "EVALSHA");
+    assert!(OpKind::ALL.into_iter().all(|kind| !capabilities.is_unsupported(kind)));
+}
+
+#[test]
+fn only_a_user_without_scripts_cannot_release() {
+    let scripts = [
+        (DENIED, Some(BackendErrorKind::Permission)),
+        (OTHER_KEYS, None),
+        ("ERR no permissions to run now", None),
+        ("ERR unknown command 'EVAL'", Some(BackendErrorKind::Unsupported)),
+    ];
+    for (reply, refusal) in scripts {
+        let capabilities = finish(Detection::start(&key()), |command| {
+            error(if command.starts_with("EVAL") { reply } else { "ERR unknown command" })
+        });
+        assert_eq!(capabilities.release_refusal().map(|error| error.kind()), refusal, "{reply}");
+    }
+}
+
+#[test]
+fn connection_without_a_login_or_in_a_transaction_is_refused() {
+    let (detection, _) = Detection::start(&key());
+    fails(detection.finish(&[error("NOAUTH required")]), BackendErrorKind::Auth, "password");
+    let queued = [Reply::Status("QUEUED".into())];
+    fails(detection.finish(&queued), BackendErrorKind::UnexpectedReply, "MULTI");
+}
+
+#[test]
+fn detector_gives_up_after_four_connections_and_keeps_its_prefix() {
+    let options = DetectionOptions { prefix: b"app:".as_slice().into(), ..Default::default() };
+    let detector = Detector::new(options);
+    let is_retried = || {
+        let mut detection = detector.start(Some(key()));
+        if detection.next_batch() == ping() {
+            assert!(detection.on_replies(&[Reply::Ok]).unwrap().is_none());
+        }
+        detection.on_closed()
+    };
+    assert_eq!([(); 5].map(|()| is_retried()), [true, true, true, true, false]);
+    assert_eq!(detector.prefix(), b"app:");
+}
+
+#[test]
+fn servers_of_an_older_kind_force_a_release_by_a_script() {
+    let forced = |commands| Capabilities::of(commands).encoding(OpKind::ForceRelease).name();
+    assert_eq!([CommandSet::Scripts, CommandSet::Tair].map(forced), ["EVALSHA"; 2]);
+    assert_ne!(forced(CommandSet::Valkey), "EVALSHA");
+}
+
+#[test]
+fn server_of_another_kind_or_state_is_named() {
+    let node = crate::proto::Address::new("a", 1);
+    let slots = parse_cluster_slots(Some(error("ERR unknown command 'CLUSTER'")), &node);
+    fails(slots, BackendErrorKind::Unsupported, "not a cluster node");
+    fails(parse_master_addr(Some(error("NOAUTH required"))), BackendErrorKind::Auth, "NOAUTH");
+    assert_eq!(role().iter().map(words).collect::<Vec<_>>(), ["ROLE"]);
+    fails(parse_role(Some(&error("LOADING wait"))), BackendErrorKind::NotReady, "LOADING");
+}
+
+#[test]
+fn refused_subscription_or_tracking_is_noticed() {
+    let (confirmed, denied) = (word("subscribe", &[]), error("NOPERM no channel"));
+    assert!(is_subscribed(Some(&confirmed)) && !is_subscribed(Some(&denied)));
+    assert_eq!(check_subscribed(Some(&confirmed)), Ok(()));
+    fails(check_subscribed(Some(&denied)), BackendErrorKind::Permission, "no channel");
+    fails(check_tracking(Some(&error("ERR disabled"))), BackendErrorKind::Unsupported, "disabled");
+}

@@ -1,0 +1,59 @@
+//! Tests of the facts that the doctor reads from a server's replies, and of the commands that list locks.
+
+use std::time::Duration;
+
+use super::*;
+use crate::doctor::{Facts, Role};
+
+/// Returns the facts of a server that replies as in `replies` to commands with these words, and with nil to all others.
+fn facts(replies: &[(&str, Reply)]) -> Facts {
+    let reply = |command: &Command| {
+        let known = replies.iter().find(|(sent, _)| *sent == words(command));
+        known.map_or(Reply::Nil, |(_, reply)| reply.clone())
+    };
+    let replies: Vec<_> = diagnostic_batch(&key()).iter().map(reply).collect();
+    parse_diagnostics(&replies, &Capabilities::default(), 5_000_000, Duration::from_micros(600))
+}
+
+#[test]
+fn clock_is_compared_with_the_middle_of_the_round_trip() {
+    for time in [word("7", &[bytes("900")]), Reply::Array(vec![Reply::Int(7), Reply::Int(900)])] {
+        assert_eq!(facts(&[("TIME", time)]).clock, Some((2_000_600, Duration::from_micros(300))));
+    }
+}
+
+#[test]
+fn info_has_the_role_the_health_of_writes_and_the_cluster() {
+    let of = |info| {
+        let cluster = ("CLUSTER INFO", bytes("cluster_state:ok\r\n"));
+        let facts = facts(&[("INFO", bytes(info)), cluster]);
+        (facts.role, facts.writes_well, facts.cluster)
+    };
+    assert_eq!(of("role:master\r\ncluster_enabled:0\r\n"), (Some(Role::Primary), Some(true), None));
+    let failing = "rdb_last_bgsave_status:err\r\ncluster_enabled:1\r\n";
+    assert_eq!(of(failing), (None, Some(false), Some(Some(true))));
+}
+
+#[test]
+fn settings_are_read_by_their_names() {
+    let facts = facts(&[
+        ("CONFIG GET maxmemory", word("maxmemory", &[bytes("100")])),
+        ("CONFIG GET aof-use-rdb-preamble", word("aof-use-rdb-preamble", &[bytes("yes")])),
+    ]);
+    assert_eq!(
+        (facts.max_memory, facts.preamble, facts.min_replicas),
+        (Some(100), Some(true), None)
+    );
+}
+
+#[test]
+fn server_without_ids_of_clients_cannot_track() {
+    let tracks = |reply| facts(&[("CLIENT ID", reply)]).tracks;
+    assert_eq!((tracks(Reply::Int(4)), tracks(error("NOPERM no"))), (None, Some(false)));
+}
+
+#[test]
+fn listing_reads_256_bytes_of_a_value_and_reports_a_refusal() {
+    assert_eq!(words(&key_state(b"k")[0]), "GETRANGE k 0 255");
+    fails(parse_scan(Some(error("NOPERM no scan"))), BackendErrorKind::Permission, "no scan");
+}

@@ -1,0 +1,81 @@
+//! Tests of the replies to commands about locks, their queues and their replicas.
+
+use std::time::Duration;
+
+use BackendErrorKind::{Config, NotReady, ReadOnly, UnexpectedReply};
+
+use super::*;
+use crate::{
+    Confirm,
+    op::{QueueEntry, Renewal},
+};
+
+fn once(op: &Op, reply: Reply) -> Result<Response, BackendError> {
+    run(CommandSet::Valkey, op, &[("", reply)])
+}
+
+#[test]
+fn native_renewal_needs_the_own_token_and_no_script_unless_memory_is_full() {
+    let renew = Op::RenewBatch(
+        [Renewal { key: key(), token: token(), ttl: Ttl::DEFAULT, lease: None }].into(),
+    );
+    assert_eq!(once(&renew, bytes("t")), Ok(Response::Renewed));
+    assert_eq!(once(&renew, bytes("other")), Ok(Response::HeldByOther));
+    for (commands, native) in [(CommandSet::Valkey, "SET"), (CommandSet::Tair, "CAS")] {
+        fails(run(commands, &renew, &[(native, error("LOADING wait"))]), NotReady, "LOADING");
+        let full = [(native, error("OOM full")), ("EVALSHA", Reply::Int(1))];
+        assert_eq!(run(commands, &renew, &full), Ok(Response::Renewed));
+    }
+}
+
+#[test]
+fn unexpected_reply_is_named_by_its_kind() {
+    let query = Op::QueryTtl { key: key() };
+    fails(once(&query, Reply::Int(-3)), UnexpectedReply, "unexpected reply: an integer");
+    fails(once(&query, bytes("secret")), UnexpectedReply, "unexpected reply: a string");
+}
+
+#[test]
+fn reply_of_the_queue_is_a_grant_a_place_or_names_a_foreign_key() {
+    let enter = Op::Enter(QueueEntry::without_queue(&key(), &token(), Ttl::DEFAULT, false));
+    assert_eq!(once(&enter, word("granted", &[])), Ok(Response::Granted));
+    assert_eq!(once(&enter, word("ours", &[])), Ok(Response::AlreadyHeld));
+    for (left, millis) in [(-2, Some(0)), (-1, None), (1, Some(1))] {
+        let place = Response::Queued { position: 3, holder_ttl: millis.map(Duration::from_millis) };
+        assert_eq!(once(&enter, word("queued", &[Reply::Int(3), Reply::Int(left)])), Ok(place));
+    }
+    fails(once(&enter, word("queue", &[])), Config, ":queue");
+    fails(once(&enter, word("waiters", &[])), Config, ":waiters");
+    fails(once(&enter, word("end", &[])), Config, "the highest");
+
+    let count = Op::CountWaiters(key());
+    fails(once(&count, error("WRONGTYPE no")), Config, ":queue");
+    fails(once(&count, error("LOADING wait")), NotReady, "LOADING");
+}
+
+#[test]
+fn unknown_word_of_a_resize_is_no_outcome() {
+    let resize = Op::Resize { key: key(), permits: 2 };
+    fails(once(&resize, word("what", &[])), UnexpectedReply, "unexpected");
+    fails(once(&resize, word("what", &[bytes("string")])), UnexpectedReply, "unexpected");
+}
+
+#[test]
+fn permit_that_ends_now_has_no_holder() {
+    let fields = word("ended", &[bytes("1 7000000"), bytes("live"), bytes("1 7000001")]);
+    let holders = word("semaphore 2", &[Reply::Int(0), bytes("7"), bytes("0"), fields]);
+    let script = [("GET", error("WRONGTYPE no")), ("PTTL", Reply::Int(1)), ("EVALSHA", holders)];
+    let result = run(CommandSet::Valkey, &Op::Inspect(key()), &script);
+    let Ok(Response::Holders(found)) = result else { panic!("{result:?}") };
+    let tokens: Vec<_> = found.holders.iter().map(|it| it.state.token.as_bytes()).collect();
+    assert_eq!(tokens, [b"live"]);
+}
+
+#[test]
+fn own_file_counts_beside_replicas_and_a_replica_confirms_nothing() {
+    let wait = Op::WaitReplicas { key: key(), confirm: Confirm::aof(1) };
+    let acks = |local| once(&wait, Reply::Array(vec![Reply::Int(local), Reply::Int(1)]));
+    assert_eq!([0, 1].map(acks), [1, 2].map(|count| Ok(Response::AckedReplicas(count))));
+    let replica = error("ERR WAITAOF cannot be used with replica instances");
+    fails(once(&wait, replica), ReadOnly, "is a replica");
+}

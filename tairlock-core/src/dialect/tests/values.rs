@@ -1,0 +1,79 @@
+//! Tests of the replies to commands about versioned values.
+
+use std::time::Duration;
+
+use BackendErrorKind::{NotReady, Server, Unsupported, WrongType};
+
+use super::*;
+use crate::value::{Expiry, InitialVersion, MAX_VERSION, NewValue, ValueAction, ValueOp, WriteId};
+
+pub(super) fn op(action: ValueAction) -> Op {
+    Op::Value(ValueOp { key: key(), action })
+}
+
+fn new(expiry: Expiry) -> NewValue {
+    NewValue { value: b"v".as_slice().into(), write_id: WriteId(1), expiry }
+}
+
+pub(super) fn overwrite() -> ValueAction {
+    ValueAction::Overwrite { new: new(Expiry::Persist), first: InitialVersion::Clock }
+}
+
+fn swap(expected: u64, expiry: Expiry) -> Op {
+    op(ValueAction::Swap { expected, new: new(expiry) })
+}
+
+fn on_tair(op: &Op, script: &[(&str, Reply)]) -> Result<Response, BackendError> {
+    run(CommandSet::Tair, op, script)
+}
+
+#[test]
+fn value_at_the_last_version_is_only_read() {
+    let last = swap(MAX_VERSION, Expiry::Persist);
+    let stored = |version: u64| word("v", &[Reply::Int(version.try_into().unwrap())]);
+    fails(on_tair(&last, &[("EXGET", stored(MAX_VERSION))]), Server, "the last there is");
+    assert!(matches!(on_tair(&last, &[("EXGET", stored(7))]), Ok(Response::Current(_))));
+    fails(on_tair(&op(overwrite()), &[("EVALSHA", word("end", &[]))]), Server, "the last there is");
+
+    let hash = Capabilities::of(CommandSet::Scripts);
+    let sent = |op: &Op| Exchange::new(op, &hash).next_batch();
+    assert_eq!(sent(&last), sent(&op(ValueAction::Read)));
+}
+
+#[test]
+fn ok_is_read_as_a_status_and_as_bytes() {
+    let written = word("OK", &[bytes(""), Reply::Int(8)]);
+    assert_eq!(on_tair(&swap(7, Expiry::Persist), &[("EXCAS", written)]), Ok(Response::Written(8)));
+    let read = [("EXGET", Reply::Array(vec![Reply::Ok, Reply::Int(8)]))];
+    let result = on_tair(&op(ValueAction::Read), &read);
+    assert!(matches!(&result, Ok(Response::Current(it)) if *it.value == *b"OK"), "{result:?}");
+}
+
+#[test]
+fn error_of_a_write_is_neither_a_conflict_nor_a_full_server() {
+    let expiring = swap(7, Expiry::After(Duration::from_secs(1)));
+    let script = [("EXSET", error("LOADING wait")), ("EXGET", word("v", &[Reply::Int(7)]))];
+    fails(on_tair(&expiring, &script), NotReady, "LOADING");
+    let remove = op(ValueAction::Remove { expected: 7 });
+    fails(on_tair(&remove, &[("EXCAD", error("LOADING wait"))]), NotReady, "LOADING");
+}
+
+#[test]
+fn only_a_missing_module_changes_the_form_of_values() {
+    let read = op(ValueAction::Read);
+    fails(on_tair(&read, &[("EXGET", error("ERR syntax error"))]), Unsupported, "syntax");
+    let script = [("EXGET", error("ERR unknown command")), ("EVALSHA", word("none", &[]))];
+    assert_eq!(on_tair(&read, &script), Ok(Response::KeyMissing));
+}
+
+#[test]
+fn key_of_another_type_is_named() {
+    let script = [("EXGET", error("WRONGTYPE no")), ("TYPE", Reply::Status("list".into()))];
+    fails(on_tair(&op(ValueAction::Read), &script), WrongType, "holds a list");
+}
+
+#[test]
+fn endless_times_stay_exact_in_a_script() {
+    let largest_exact = (1 << 53) - 1;
+    assert_eq!([hash::millis, queue::millis].map(|of| of(Duration::MAX)), [largest_exact; 2]);
+}
