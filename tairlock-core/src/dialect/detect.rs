@@ -33,6 +33,7 @@ pub fn login(user: Option<&str>, password: &str) -> Batch {
 pub struct Detection {
     probed: Vec<Probed>,
     has_list: bool,
+    keeps_values: bool,
 }
 
 #[derive(Debug)]
@@ -52,9 +53,10 @@ impl Detection {
     }
 
     /// As [`Detection::start`], without the probes that a server may not know. `has_list` is whether it is asked for
-    /// `COMMAND INFO`.
-    pub(super) fn start_careful(key: &Key, has_list: bool) -> (Self, Batch) {
-        Self::with_probes(key, has_list, false)
+    /// `COMMAND INFO`. With `keeps_values`, values stay TairStrings unless the list says that the server has none.
+    pub(super) fn start_careful(key: &Key, has_list: bool, keeps_values: bool) -> (Self, Batch) {
+        let (detection, batch) = Self::with_probes(key, has_list, false);
+        (Self { keeps_values, ..detection }, batch)
     }
 
     fn with_probes(key: &Key, has_list: bool, sends_unknown: bool) -> (Self, Batch) {
@@ -78,7 +80,7 @@ impl Detection {
         }
         let sent = probed.iter().filter(|probed| probed.is_sent);
         batch.extend(sent.map(|probed| (probed.probe.command)(key)));
-        (Self { probed, has_list }, batch)
+        (Self { probed, has_list, keeps_values: false }, batch)
     }
 
     /// Evaluates the replies. If they do not decide about an encoding, the first operation that needs it tries it.
@@ -104,6 +106,9 @@ impl Detection {
                 (_, clear @ (Support::Yes | Support::No | Support::Denied)) => clear,
                 (Some(true), Support::Unknown) => Support::Yes,
                 (Some(false), Support::Unknown) => Support::No,
+                (None, Support::Unknown) if self.keeps_values && *kind == OpKind::Value => {
+                    Support::Unknown
+                }
                 // The command may end the connection, and another one does the same.
                 (None, Support::Unknown) if !is_sent && *index + 1 < kind.encodings().len() => {
                     Support::No

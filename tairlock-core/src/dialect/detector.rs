@@ -2,11 +2,11 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicU8, Ordering},
+    atomic::{AtomicBool, AtomicU8, Ordering},
 };
 
 use super::{
-    Batch, Capabilities, Detection, Reply,
+    Batch, Capabilities, Detection, OpKind, Reply,
     detect::{check, ping},
 };
 use crate::{BackendError, CommandSet, Key};
@@ -35,6 +35,8 @@ pub struct Detector {
     options: DetectionOptions,
     /// The number of connections that ended during detection.
     closed: AtomicU8,
+    /// Whether the last connection stored values as TairStrings. The network closes connections too, and must not change that.
+    has_tair_strings: AtomicBool,
 }
 
 /// The detection on one connection: one batch of commands, or `PING` and then another batch.
@@ -56,7 +58,7 @@ impl Detector {
     /// Creates the detector of a server that no connection was opened to yet.
     #[must_use]
     pub const fn new(options: DetectionOptions) -> Self {
-        Self { options, closed: AtomicU8::new(0) }
+        Self { options, closed: AtomicU8::new(0), has_tair_strings: AtomicBool::new(false) }
     }
 
     /// Returns the prefix of the key that is probed.
@@ -72,7 +74,11 @@ impl Detector {
         let key = key.filter(|_| self.options.command_set == CommandSet::Detect);
         let probes = key.map(|key| match closed {
             ..MAX_PROBED => Detection::start(&key),
-            _ => Detection::start_careful(&key, closed < MAX_LISTED),
+            _ => Detection::start_careful(
+                &key,
+                closed < MAX_LISTED,
+                self.has_tair_strings.load(Ordering::Relaxed),
+            ),
         });
         let pings = closed > 0 || probes.is_none();
         ConnectionDetection { detector: self, closed, probes, pings }
@@ -112,6 +118,8 @@ impl ConnectionDetection<'_> {
             }
             Some((detection, _)) => {
                 let capabilities = detection.finish(replies)?;
+                let has_tair_strings = capabilities.index(OpKind::Value) == 0;
+                self.detector.has_tair_strings.store(has_tair_strings, Ordering::Relaxed);
                 if self.closed % 2 == 1 {
                     // Something else ended the connection before this one.
                     self.detector.count_closed(self.closed, self.closed - 1);
@@ -136,7 +144,7 @@ impl ConnectionDetection<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{BackendErrorKind, dialect::OpKind};
+    use crate::BackendErrorKind;
 
     /// Detects on new connections until one is left open by a proxy that closes those with a command of `fatal`. Returns the
     /// number of connections, and the encodings of renewal and release.

@@ -55,7 +55,8 @@ fn only_the_expected_errors_of_set_decide_about_its_options() {
 
 #[test]
 fn careful_detection_keeps_the_last_encoding_of_each_kind() {
-    let capabilities = finish(Detection::start_careful(&key(), false), |_| error("LOADING wait"));
+    let capabilities =
+        finish(Detection::start_careful(&key(), false, false), |_| error("LOADING wait"));
     assert_eq!(release(&capabilities), "EVALSHA");
     assert!(OpKind::ALL.into_iter().all(|kind| !capabilities.is_unsupported(kind)));
 }
@@ -97,6 +98,30 @@ fn detector_gives_up_after_four_connections_and_keeps_its_prefix() {
     };
     assert_eq!([(); 5].map(|()| is_retried()), [true, true, true, true, false]);
     assert_eq!(detector.prefix(), b"app:");
+}
+
+#[test]
+fn closed_connections_do_not_change_the_form_of_values() {
+    for (reply, form) in [(Reply::Int(0), "EXCAS"), (error("ERR unknown command"), "EVALSHA")] {
+        let detector = Detector::new(DetectionOptions::default());
+        // Returns the encodings of values and releases, unless the connection is closed at the probes.
+        let connect = |reply: Option<&Reply>| {
+            let mut detection = detector.start(Some(key()));
+            if detection.next_batch() == ping() {
+                detection.on_replies(&[Reply::Ok]).unwrap();
+            }
+            let Some(reply) = reply else {
+                assert!(detection.on_closed());
+                return None;
+            };
+            let replies = vec![reply.clone(); detection.next_batch().len()];
+            let found = detection.on_replies(&replies).unwrap().unwrap();
+            Some((found.encoding(OpKind::Value).name(), release(&found)))
+        };
+        assert_eq!(connect(Some(&reply)).unwrap().0, form);
+        (0..Detector::MAX_CLOSED).for_each(|_| _ = connect(None));
+        assert_eq!(connect(Some(&Reply::Int(0))), Some((form, "EVALSHA")));
+    }
 }
 
 #[test]

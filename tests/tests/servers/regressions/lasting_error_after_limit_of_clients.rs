@@ -4,6 +4,7 @@ use tairlock_tests::{
     Proxy, Server,
     driver::{Driver, LockOptions, ValueOptions},
     proxy::Fault,
+    real_time::wait_until,
     targets::tair,
 };
 
@@ -11,6 +12,7 @@ use crate::{client_at, for_each_driver, try_client_at};
 
 for_each_driver!(
     tairstring_is_readable_after_the_limit_of_clients,
+    tairstring_is_readable_after_connections_broke_during_detection,
     limit_of_clients_is_no_wrong_password
 );
 
@@ -24,6 +26,18 @@ fn tairstring_is_readable_after_the_limit_of_clients(driver: &dyn Driver) {
     execute(&["CLIENT", "KILL", "TYPE", "normal"]);
     assert!(client.acquire(&LockOptions::new("k").wait(1_000)).is_err(), "no connection");
     execute(&["CONFIG", "SET", "maxclients", "100"]);
+    let read = client.value(&ValueOptions::new("value")).read().expect("the same form");
+    assert_eq!(read.expect("a value").value, b"1");
+}
+
+fn tairstring_is_readable_after_connections_broke_during_detection(driver: &dyn Driver) {
+    let server = tair(Server::redis7()).start().expect("a server");
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let client = client_at(driver, proxy.url());
+    redis::cmd("EXSET").arg(&["value", "1"]).exec(&mut server.cli()).expect("a value");
+    proxy.always("COMMAND", Fault::LoseRequest);
+    proxy.cut();
+    wait_until("a connection without the list of commands", || client.inspect(b"k").is_ok());
     let read = client.value(&ValueOptions::new("value")).read().expect("the same form");
     assert_eq!(read.expect("a value").value, b"1");
 }
