@@ -113,3 +113,21 @@ fn blocking_updates_are_counted() {
         .unwrap();
     assert_eq!((updated("blocking-stock", "committed"), cost("blocking-stock")), (1.0, (1.0, 0.0)));
 }
+
+#[test]
+fn update_is_recorded_once_at_its_end_or_its_drop() {
+    use tairlock_core::{
+        proto::{UpdateResult, UpdateSummary},
+        telemetry::UpdateTelemetry,
+    };
+
+    recorder::listen();
+    let summary = |result| UpdateSummary { result, writes: 1, conflicts: 0 };
+    let counts = || ["committed", "given_up"].map(|outcome| updated("once", outcome));
+    let mut ended = UpdateTelemetry::begin(Some("once"));
+    ended.record_end(summary(Some(UpdateResult::Committed)));
+    assert_eq!(counts(), [1.0, 0.0]);
+    ended.record_drop(summary(Some(UpdateResult::Committed)));
+    UpdateTelemetry::begin(Some("once")).record_drop(summary(None));
+    assert_eq!(counts(), [1.0, 1.0]);
+}
