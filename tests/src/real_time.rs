@@ -55,11 +55,12 @@ pub fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
 /// Waits for the next renewal of `lease`.
 ///
 /// # Panics
-/// If there is none within [`HANG_TIMEOUT`].
+/// If the lease ends before.
 #[track_caller]
 pub fn await_renewal(lease: &tairlock_core::Lease) {
     let before = lease.valid_until();
-    wait_until("a renewal", || lease.valid_until() > before);
+    wait_until("a renewal", || lease.valid_until() > before || !lease.is_held());
+    assert!(lease.is_held(), "{:?}", lease.state());
 }
 
 /// Polls `query` until it returns `Ok`. After [`HANG_TIMEOUT`], returns its last `Err`.

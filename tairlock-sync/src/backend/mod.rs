@@ -28,10 +28,26 @@ pub(crate) trait Connection: Debug + Send + Sync {
     fn execute_if_free(&self, op: &Op, timeout: Duration)
     -> Option<Result<Response, BackendError>>;
 
+    /// As [`Connection::execute`], for a background that cannot connect; `None` if no open connection is free soon.
+    #[cfg(feature = "redis")]
+    fn execute_as_substitute(
+        &self,
+        op: &Op,
+        timeout: Duration,
+    ) -> Option<Result<Response, BackendError>> {
+        self.execute_if_free(op, timeout)
+    }
+
     /// Returns whether an operation can be sent without connecting first.
     #[cfg(feature = "redis")]
     fn is_open(&self) -> bool {
         true
+    }
+
+    /// Returns whether a connection is idle. It may have broken unnoticed.
+    #[cfg(feature = "redis")]
+    fn has_idle_connection(&self) -> bool {
+        self.is_open()
     }
 
     /// Connects within `timeout`, unless [`Connection::is_open`].

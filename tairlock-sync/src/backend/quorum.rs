@@ -101,8 +101,8 @@ impl QuorumConnection {
         });
     }
 
-    /// Opens the connection of a request, and returns it. While the server refuses one for the background, an idle one of
-    /// the callers is used.
+    /// Opens the connection of a request, and returns it. While the server refuses one for the background, or is slow to
+    /// open it, an idle one of the callers is used.
     fn connect(&self, request: &MemberRequest) -> Result<&dyn Connection, BackendError> {
         let remaining = self.members.remaining(request)?;
         let connection = self.connection(request.member);
@@ -110,7 +110,7 @@ impl QuorumConnection {
         self.members.record(request, connected.is_err());
         connected.or_else(|error| {
             let callers = &*self.members.all[request.member].backend.commands;
-            if callers.is_open() { Ok(callers) } else { Err(error) }
+            if callers.has_idle_connection() { Ok(callers) } else { Err(error) }
         })
     }
 

@@ -135,7 +135,8 @@ impl ClientBuilder {
                 let connector = Arc::new(connector(client, context)?.identifying());
                 let commands =
                     Arc::new(ManagedPool::new(Arc::clone(&connector), pool_size(context)));
-                let background = Arc::new(SingleConnection::new(connector));
+                let idle = Arc::clone(&commands) as SharedConnection;
+                let background = Arc::new(SingleConnection::new(connector).or_idle_of(idle));
                 let backend = Backend { commands, background, confirm: None, tracking: None };
                 Ok(Member { backend, address: address(client.get_connection_info()) })
             };
@@ -163,10 +164,11 @@ impl ClientBuilder {
             };
             let background =
                 SingleConnection::new(Arc::clone(&connector)).or_idle_of(Arc::clone(&commands));
+            let confirm = IdleConnections::new(Arc::clone(&connector), Arc::clone(&commands));
             Ok(Backend {
                 commands,
                 background: Arc::new(background),
-                confirm: Some(Arc::new(IdleConnections::new(Arc::clone(&connector)))),
+                confirm: Some(Arc::new(confirm)),
                 tracking: Some(connector),
             })
         }))

@@ -40,8 +40,9 @@ impl ClusterNode {
     pub(super) fn new(connector: Arc<Connector>, pool_size: u32) -> Self {
         let commands = Arc::new(ManagedPool::new(Arc::clone(&connector), pool_size));
         let idle = Arc::clone(&commands) as SharedConnection;
-        let background = SingleConnection::new(Arc::clone(&connector)).or_idle_of(idle);
-        let confirm = IdleConnections::new(Arc::clone(&connector));
+        let background =
+            SingleConnection::new(Arc::clone(&connector)).or_idle_of(Arc::clone(&idle));
+        let confirm = IdleConnections::new(Arc::clone(&connector), idle);
         Self { connector, commands, background, confirm }
     }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use redis::{Client, ErrorKind, RedisError, RedisResult};
 use tairlock_core::{
     dialect::{self, Capabilities},
-    redis::{login_refusal, refusal, refuses_hello, resp2, speaks_resp3, unused_key},
+    redis::{address_of, login_refusal, refusal, refuses_hello, resp2, speaks_resp3, unused_key},
     sync::lock_ignoring_poison,
     time,
 };
@@ -14,13 +14,19 @@ use super::connector::{Connector, OpenConnection};
 use crate::BackendError;
 
 impl Connector {
+    /// Returns the time that the last successful connect took.
+    pub(super) fn connect_time(&self) -> Option<Duration> {
+        *lock_ignoring_poison(&self.connect_time)
+    }
+
     /// Connects to the server of `client`, and detects its capabilities.
     pub(super) fn connect(
         &self,
         client: &Client,
         timeout: Duration,
     ) -> Result<OpenConnection, BackendError> {
-        let deadline = Instant::now() + timeout;
+        let began = Instant::now();
+        let deadline = began + timeout;
         let remaining =
             || deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
         // Returns the server's own reason to refuse a connection, if it gives one.
@@ -56,6 +62,7 @@ impl Connector {
             *lock_ignoring_poison(server_id) = dialect::parse_run_id(replies.first())?;
         }
         open.last_used = Instant::now();
+        *lock_ignoring_poison(&self.connect_time) = Some(began.elapsed());
         Ok(open)
     }
 
@@ -73,6 +80,7 @@ impl Connector {
         };
         Ok(OpenConnection {
             connection: connection?,
+            address: address_of(client),
             capabilities: Capabilities::default(),
             socket_timeout: None,
             opened_at: time::now(),

@@ -11,7 +11,7 @@ use tairlock_core::{
     dialect::{self, Batch, Capabilities, DetectionOptions, Detector, Reply},
     doctor::Report,
     op::{Op, Response},
-    proto::ConnectPurpose,
+    proto::{Address, ConnectPurpose},
     redis::{
         address, address_of, connect_error, tls::choose_cryptography, unused_key, with_address,
     },
@@ -37,7 +37,11 @@ pub(crate) struct Connector {
     pub(super) db: u64,
     pub(super) detector: Detector,
     timeout: Duration,
-    reconnect_epoch: ReconnectEpoch,
+    /// The time that the last successful connect took.
+    pub(super) connect_time: Mutex<Option<Duration>>,
+    pub(super) reconnect_epoch: ReconnectEpoch,
+    /// The last failover. Older connections lead to a replica, although they work.
+    pub(super) failover_epoch: ReconnectEpoch,
     pub(super) backoff: ServerBackoff,
     /// The run id of the server at the last connect; `None` if it is not to be found out.
     pub(super) server_id: Option<Mutex<Option<Box<str>>>>,
@@ -67,11 +71,12 @@ pub(crate) struct CallOptions {
 
 /// The slot of a connection, which is opened when it is first needed.
 #[derive(Default)]
-pub(super) struct ConnectionSlot(Option<OpenConnection>);
+pub(super) struct ConnectionSlot(pub(super) Option<OpenConnection>);
 
 /// A connection whose server's capabilities are known.
 pub(super) struct OpenConnection {
     pub(super) connection: redis::Connection,
+    pub(super) address: Option<Address>,
     pub(super) capabilities: Capabilities,
     pub(super) socket_timeout: Option<Duration>,
     pub(super) opened_at: Timestamp,
@@ -86,6 +91,11 @@ impl OpenConnection {
 }
 
 impl ConnectionSlot {
+    /// Returns whether there is a connection, which may be stale.
+    pub(super) const fn has_connection(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Closes the connection.
     pub(super) fn close(&mut self) {
         self.0 = None;
@@ -126,9 +136,18 @@ impl Connector {
             choose_cryptography();
         }
         let (client, db) = minimal_handshake(client)?;
-        let (reconnect_epoch, backoff) = (ReconnectEpoch::default(), ServerBackoff::default());
-        let (detector, resolver, server_id) = (Detector::new(detection), None, None);
-        Ok(Self { client, resolver, db, detector, timeout, reconnect_epoch, backoff, server_id })
+        Ok(Self {
+            client,
+            resolver: None,
+            db,
+            detector: Detector::new(detection),
+            timeout,
+            connect_time: Mutex::default(),
+            reconnect_epoch: ReconnectEpoch::default(),
+            failover_epoch: ReconnectEpoch::default(),
+            backoff: ServerBackoff::default(),
+            server_id: None,
+        })
     }
 
     /// Finds out the run id of the server at each connect.
@@ -240,6 +259,7 @@ impl Connector {
         match broken {
             None if Response::is_readonly_replica(&response) => {
                 // After a failover no open connection leads to the primary.
+                self.failover_epoch.mark(open.last_used);
                 self.reconnect_epoch.mark(open.last_used);
                 self.backoff.on_broken(open.opened_at, response.as_ref().err());
                 slot.close();
@@ -323,14 +343,14 @@ impl Connector {
         Ok(())
     }
 
-    /// Returns the connection in `slot`, after opening one if there is none, or a stale one.
+    /// Returns the connection in `slot`, after opening one if there is none that works.
     fn open<'a>(
         &self,
         slot: &'a mut ConnectionSlot,
         timeout: Duration,
         awaits_backoff: bool,
     ) -> Result<&'a mut OpenConnection, BackendError> {
-        slot.0.take_if(|open| self.reconnect_epoch.is_stale(open.last_used));
+        let timeout = self.check_stale(slot, timeout);
         let open = match &mut slot.0 {
             Some(open) => open,
             closed => {

@@ -11,18 +11,26 @@ use tairlock_core::{
     sync::lock_ignoring_poison,
 };
 
-use super::connector::{CallOptions, ConnectionSlot, Connector};
-use crate::{BackendError, backend::Connection};
+use super::{
+    connector::{CallOptions, ConnectionSlot, Connector},
+    substitute::Substitute,
+};
+use crate::{
+    BackendError,
+    backend::{Connection, SharedConnection},
+};
 
 /// The connections of operations that are complete, kept for the next ones.
 pub(crate) struct IdleConnections {
     idle: Mutex<Vec<ConnectionSlot>>,
     connector: Arc<Connector>,
+    substitute: Substitute,
 }
 
 impl IdleConnections {
-    pub(crate) fn new(connector: Arc<Connector>) -> Self {
-        Self { idle: Mutex::default(), connector }
+    /// Creates the set. Connections of `pool` are used while none of its own can be opened.
+    pub(crate) fn new(connector: Arc<Connector>, pool: SharedConnection) -> Self {
+        Self { idle: Mutex::default(), connector, substitute: Substitute(Some(pool)) }
     }
 
     /// As [`Connection::execute`], with `options`.
@@ -32,13 +40,16 @@ impl IdleConnections {
         options: CallOptions,
         timeout: Duration,
     ) -> Result<Response, BackendError> {
-        self.with_slot(|slot| self.connector.execute(slot, op, options, timeout))
+        self.with_slot(|slot| self.substitute.execute(&self.connector, slot, op, options, timeout))
     }
 
     pub(super) fn with_slot<T>(&self, use_slot: impl FnOnce(&mut ConnectionSlot) -> T) -> T {
         let mut slot = lock_ignoring_poison(&self.idle).pop().unwrap_or_default();
         let output = use_slot(&mut slot);
-        lock_ignoring_poison(&self.idle).push(slot);
+        // An empty slot would hide the open ones.
+        if slot.has_connection() {
+            lock_ignoring_poison(&self.idle).push(slot);
+        }
         output
     }
 }

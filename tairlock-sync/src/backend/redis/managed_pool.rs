@@ -5,7 +5,7 @@ use std::{
     fmt,
     ops::DerefMut,
     panic::catch_unwind,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, mpsc},
     thread,
     time::{Duration, Instant},
 };
@@ -20,7 +20,10 @@ use tairlock_core::{
     wait_queue::QueueSupport,
 };
 
-use super::connector::{CallOptions, ConnectionSlot, Connector};
+use super::{
+    connector::{CallOptions, ConnectionSlot, Connector},
+    substitute::Substitute,
+};
 use crate::{
     BackendError, BackendErrorKind, Confirm,
     backend::{Connection, PendingReply, SharedConnection, Started},
@@ -63,11 +66,14 @@ pub(crate) struct ManagedPool {
     pool: OnceCell<Pool<SlotManager>>,
     size: u32,
     connector: Arc<Connector>,
+    /// The way of a slot from a caller to the background, if that waits for one. A busy caller would take it again first.
+    lent: (mpsc::SyncSender<Slot>, Mutex<mpsc::Receiver<Slot>>),
 }
 
 impl ManagedPool {
-    pub(crate) const fn new(connector: Arc<Connector>, size: u32) -> Self {
-        Self { pool: OnceCell::new(), size, connector }
+    pub(crate) fn new(connector: Arc<Connector>, size: u32) -> Self {
+        let (sender, receiver) = mpsc::sync_channel(0);
+        Self { pool: OnceCell::new(), size, connector, lent: (sender, Mutex::new(receiver)) }
     }
 
     fn pool(&self) -> Result<&Pool<SlotManager>, BackendError> {
@@ -116,19 +122,34 @@ impl ManagedPool {
         let error = |_| self.connector.backoff.outage().unwrap_or_else(is_exhausted);
         let slot = self.pool()?.get_timeout(timeout).map_err(error)?;
         // A slot whose connection was refused is the last used. It would hide the open ones for as long as the server refuses.
-        Ok(if self.connector.is_open(&slot) { slot } else { self.idle_open_slot().unwrap_or(slot) })
+        Ok(if slot.has_connection() { slot } else { self.idle_slot().unwrap_or(slot) })
     }
 
     /// Checks an idle slot out that has a connection.
-    fn idle_open_slot(&self) -> Option<Slot> {
-        let (pool, mut closed) = (self.pool.get()?, Vec::new());
+    fn idle_slot(&self) -> Option<Slot> {
+        let (pool, mut empty) = (self.pool.get()?, Vec::new());
         loop {
             let slot = pool.try_get()?;
-            if self.connector.is_open(&slot) {
+            if slot.has_connection() {
                 return Some(slot);
             }
-            closed.push(slot);
+            empty.push(slot);
         }
+    }
+
+    /// Checks an idle slot out whose connection needs no check.
+    fn idle_open_slot(&self) -> Option<Slot> {
+        self.idle_slot().filter(|slot| self.connector.is_open(slot))
+    }
+
+    /// Returns the next slot with a connection that a caller is done with, within `timeout`.
+    fn lent_slot(&self, timeout: Duration) -> Option<Slot> {
+        let state = self.pool.get()?.state();
+        if state.idle_connections == state.connections {
+            return self.idle_slot();
+        }
+        let lent = self.lent.1.try_lock().ok()?.recv_timeout(timeout);
+        lent.ok().or_else(|| self.idle_slot())
     }
 
     /// Uses a slot, after waiting for a free one for at most `timeout`.
@@ -137,7 +158,13 @@ impl ManagedPool {
         timeout: Duration,
         use_slot: impl FnOnce(&mut ConnectionSlot) -> Result<T, BackendError>,
     ) -> Result<T, BackendError> {
-        use_slot(&mut *self.slot(timeout)?)
+        let mut slot = self.slot(timeout)?;
+        let output = use_slot(&mut slot);
+        if slot.has_connection() {
+            // Without a waiter, the slot returns to the pool.
+            _ = self.lent.0.try_send(slot);
+        }
+        output
     }
 
     /// As [`Connection::execute`], with `options`.
@@ -170,8 +197,24 @@ impl Connection for ManagedPool {
         Some(self.connector.execute(&mut slot, op, CallOptions::default(), timeout))
     }
 
+    fn execute_as_substitute(
+        &self,
+        op: &Op,
+        timeout: Duration,
+    ) -> Option<Result<Response, BackendError>> {
+        let deadline = Instant::now() + timeout;
+        let mut slot =
+            self.idle_slot().or_else(|| self.lent_slot(op.connect_timeout(timeout) / 4))?;
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        Some(self.connector.execute(&mut slot, op, CallOptions::default(), remaining))
+    }
+
     fn is_open(&self) -> bool {
         self.idle_open_slot().is_some()
+    }
+
+    fn has_idle_connection(&self) -> bool {
+        self.idle_slot().is_some()
     }
 
     fn connect_within(&self, timeout: Duration) -> Result<(), BackendError> {
@@ -259,18 +302,17 @@ impl<S: DerefMut<Target = ConnectionSlot>> Drop for PendingCall<'_, S> {
 pub(crate) struct SingleConnection {
     slot: Mutex<ConnectionSlot>,
     connector: Arc<Connector>,
-    /// The pool whose idle connections are used while this one cannot be opened.
-    substitute: Option<SharedConnection>,
+    substitute: Substitute,
 }
 
 impl SingleConnection {
     pub(crate) fn new(connector: Arc<Connector>) -> Self {
-        Self { slot: Mutex::default(), connector, substitute: None }
+        Self { slot: Mutex::default(), connector, substitute: Substitute::default() }
     }
 
     /// Uses idle connections of `pool` while this one cannot be opened: the server may be at its limit of connections.
     pub(crate) fn or_idle_of(self, pool: SharedConnection) -> Self {
-        Self { substitute: Some(pool), ..self }
+        Self { substitute: Substitute(Some(pool)), ..self }
     }
 
     /// As [`Connection::execute`], with `options`.
@@ -280,18 +322,7 @@ impl SingleConnection {
         options: CallOptions,
         timeout: Duration,
     ) -> Result<Response, BackendError> {
-        let deadline = Instant::now() + timeout;
-        let connected = self.with_slot(|slot| {
-            self.connector.connect_within(slot, op.connect_timeout(timeout))?;
-            let remaining = deadline.saturating_duration_since(Instant::now());
-            Ok(self.connector.execute(slot, op, options, remaining))
-        });
-        connected.unwrap_or_else(|error| {
-            let remaining = deadline.saturating_duration_since(Instant::now());
-            let substitute = self.substitute.as_ref().filter(|_| !options.send_asking);
-            let response = substitute.and_then(|pool| pool.execute_if_free(op, remaining));
-            response.unwrap_or(Err(error))
-        })
+        self.with_slot(|slot| self.substitute.execute(&self.connector, slot, op, options, timeout))
     }
 
     pub(super) fn with_slot<T>(&self, use_slot: impl FnOnce(&mut ConnectionSlot) -> T) -> T {
@@ -320,7 +351,7 @@ impl Connection for SingleConnection {
     }
 
     fn connect_within(&self, timeout: Duration) -> Result<(), BackendError> {
-        self.with_slot(|slot| self.connector.connect_within(slot, timeout))
+        self.with_slot(|slot| self.substitute.connect(&self.connector, slot, timeout))
     }
 
     fn queue_support(&self) -> QueueSupport {

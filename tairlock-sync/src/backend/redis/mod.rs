@@ -19,4 +19,6 @@ mod reconnect_epoch;
 #[cfg(feature = "sentinel")]
 pub(crate) mod sentinel;
 mod session;
+mod stale;
+mod substitute;
 pub(crate) mod user_pool;

@@ -8,8 +8,8 @@ use crate::{BackendError, BackendErrorKind};
 
 /// The time when a connection was last found dead.
 ///
-/// Connections that were open then are replaced before their next use. A server that restarts breaks all of them, and
-/// each would otherwise fail one operation.
+/// Connections that were open then are checked or replaced before their next use. A server that restarts breaks all of them,
+/// and each would otherwise fail one operation.
 #[derive(Debug, Default)]
 pub(super) struct ReconnectEpoch(Mutex<Option<Instant>>);
 

@@ -179,6 +179,20 @@ impl Connection for UserPool {
         Some(self.execute_on(pooled, state, op, timeout))
     }
 
+    fn execute_as_substitute(
+        &self,
+        op: &Op,
+        timeout: Duration,
+    ) -> Option<Result<Response, BackendError>> {
+        // In an outage the pool has no connection, and the caller knows the cause.
+        if self.pool.state().connections == 0 {
+            return None;
+        }
+        let deadline = Instant::now() + timeout;
+        let (pooled, state) = self.checkout(op.connect_timeout(timeout) / 4).ok()?;
+        Some(self.execute_on(pooled, state, op, deadline.saturating_duration_since(Instant::now())))
+    }
+
     fn queue_support(&self) -> QueueSupport {
         QueueSupport::Full
     }

@@ -23,6 +23,8 @@ const MAX_CONNECTIONS: usize = 8;
 /// A pool of connections for one role in one runtime, opened on demand.
 pub(super) struct DedicatedPool {
     opener: Arc<Opener>,
+    /// Returns the pools whose idle connections are used while the server refuses a further one.
+    substitutes: Box<dyn Fn() -> Vec<Arc<Self>> + Send + Sync>,
     role: ConnectionRole,
     runtime: Runtime,
     state: Mutex<PoolState>,
@@ -37,9 +39,15 @@ struct PoolState {
 }
 
 impl DedicatedPool {
-    pub(super) fn new(opener: Arc<Opener>, role: ConnectionRole, runtime: Runtime) -> Arc<Self> {
-        let (state, returned) = (Mutex::default(), Event::new());
-        Arc::new(Self { opener, role, runtime, state, returned })
+    pub(super) fn new(
+        opener: Arc<Opener>,
+        role: ConnectionRole,
+        runtime: Runtime,
+        substitutes: impl Fn() -> Vec<Arc<Self>> + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        let (substitutes, state, returned) =
+            (Box::new(substitutes), Mutex::default(), Event::new());
+        Arc::new(Self { opener, substitutes, role, runtime, state, returned })
     }
 
     /// Carries out all steps of `confirmed` on one connection, within `timeout`.
@@ -50,7 +58,7 @@ impl DedicatedPool {
         timeout: Duration,
     ) -> Result<Response, BackendError> {
         let deadline = time::now() + timeout;
-        let mut checkout = self.checkout(confirmed.each.min(timeout)).await?;
+        let mut own = self.checkout(confirmed.each.min(timeout)).await?;
         let (runtime, remaining) = (Runtime::try_current()?, || deadline.since(time::now()));
         let late = || {
             BackendError::ambiguous(
@@ -58,12 +66,17 @@ impl DedicatedPool {
                 format!("no reply within {timeout:?}"),
             )
         };
-        let connection = match checkout.connection.take() {
-            Some(connection) => connection,
+        let opened = match own.connection.take() {
+            Some(connection) => Ok(connection),
             None => runtime
                 .timeout(remaining(), self.opener.open(self.role, self.runtime))
                 .await
-                .ok_or_else(late)??,
+                .ok_or_else(late)?,
+        };
+        let substitutes = if opened.is_err() { (self.substitutes)() } else { Vec::new() };
+        let (mut checkout, connection) = match opened {
+            Ok(connection) => (own, connection),
+            Err(error) => substitutes.iter().find_map(|pool| pool.checkout_idle()).ok_or(error)?,
         };
         let mut is_late = false;
         let confirming = async {
@@ -83,6 +96,13 @@ impl DedicatedPool {
         // If this future is dropped before, or is late, the connection is closed: a reply may still be on its way.
         checkout.connection = (!is_late).then_some(connection);
         response
+    }
+
+    fn checkout_idle(&self) -> Option<(Checkout<'_>, RedisConnection)> {
+        let mut state = lock_ignoring_poison(&self.state);
+        let connection = state.idle.pop()?;
+        state.checked_out += 1;
+        Some((Checkout { pool: self, connection: None }, connection))
     }
 
     /// Waits for a connection, or for the permission to open one, for at most `timeout`.

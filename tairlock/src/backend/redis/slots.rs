@@ -115,14 +115,26 @@ impl ConnectionSlots {
         for_commands.find_map(|(_, slot)| slot.usable())
     }
 
+    /// Returns the callers' pools of connections that are not shared, of all runtimes.
+    fn dedicated_for_commands(&self) -> Vec<Arc<DedicatedPool>> {
+        let slots = lock_ignoring_poison(&self.slots);
+        let for_commands = slots.iter().filter(|((role, _), _)| *role == ConnectionRole::Commands);
+        for_commands.filter_map(|(_, slot)| slot.dedicated.clone()).collect()
+    }
+
     fn slot(self: &Arc<Self>, key: SlotKey) -> Arc<ConnectionSlot> {
         let mut slots = lock_ignoring_poison(&self.slots);
         if let Some((_, slot)) = slots.iter().find(|(of, _)| *of == key) {
             return Arc::clone(slot);
         }
         let (role, runtime) = key;
+        let lender = (role == ConnectionRole::Background).then(|| Arc::downgrade(self));
+        let substitutes = move || {
+            let slots = lender.as_ref().and_then(Weak::upgrade);
+            slots.map_or_else(Vec::new, |slots| slots.dedicated_for_commands())
+        };
         let dedicated = (!self.opener.has_one_connection())
-            .then(|| DedicatedPool::new(Arc::clone(&self.opener), role, runtime));
+            .then(|| DedicatedPool::new(Arc::clone(&self.opener), role, runtime, substitutes));
         let (connection, attempt, dropped) = (Mutex::default(), Arc::default(), Event::new());
         let slot = Arc::new(ConnectionSlot { connection, attempt, dedicated, dropped });
         slots.push((key, Arc::clone(&slot)));

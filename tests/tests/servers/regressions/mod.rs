@@ -2,6 +2,7 @@
 
 mod acquire_fails_with_listener_error;
 mod lasting_error_after_limit_of_clients;
+mod lease_lost_beside_open_connection;
 #[cfg(feature = "tokio")]
 mod lease_without_its_thread;
 mod lock_kept_by_unpolled_waiter;

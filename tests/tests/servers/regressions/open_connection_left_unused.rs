@@ -6,9 +6,11 @@ use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     driver::{BlockingDriver, LockOptions},
     proxy::Fault,
-    real_time::scaled_ms,
+    real_time::{scaled_ms, wait_until},
+    test_server::Endpoint,
 };
 
+use super::lease_lost_beside_open_connection::patient_client;
 use crate::{client_at, take};
 
 #[test]
@@ -32,4 +34,20 @@ fn two_calls_at_once() {
         assert!(proxy.wait_for("SET", 1, HANG_TIMEOUT), "the first call has the open connection");
         drop(take(&*client, &lock("second")));
     });
+}
+
+#[test]
+fn broken_connection_hides_no_older_one() {
+    let server = Server::redis7().start().expect("a server");
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let client = patient_client(&BlockingDriver, Endpoint::Url(proxy.url()));
+    proxy.delay(Duration::from_millis(50));
+    wait_until("two calls overlap", || {
+        thread::scope(|scope| (0..2).for_each(|_| _ = scope.spawn(|| client.inspect(b"k"))));
+        proxy.connections() >= 2
+    });
+    proxy.refuse(true);
+    proxy.once("GET", Fault::LoseRequest);
+    _ = client.inspect(b"k");
+    assert!(client.inspect(b"k").is_ok());
 }
