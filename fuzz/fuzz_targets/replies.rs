@@ -74,11 +74,11 @@ fn operation(key: Key, input: &mut Unstructured<'_>) -> Result<Op> {
         14 => Op::Fenced(key, FencedAction::Get),
         15 => Op::Fenced(key, FencedAction::Set(FencedValue { value: new.value, fence: 1 })),
         16 => value(key, ValueAction::Read),
-        17 => value(key, ValueAction::Swap { expected: 1, new }),
+        17 => value(key, ValueAction::Swap { expected: 1, base: None, new }),
         18 => value(key, ValueAction::Create { new, first }),
         19 => value(key, ValueAction::Overwrite { new, first }),
         20 => Op::Claim(key, Claim { notice: Ttl::MIN, length: Ttl::MIN }),
-        _ => value(key, ValueAction::Remove { expected: 1 }),
+        _ => value(key, ValueAction::Remove { expected: 1, base: None }),
     })
 }
 

@@ -15,10 +15,10 @@ use tairlock_tests::{
     Proxy, Server, binaries::Binary, program::Program, proxy::Fault, server::Builder,
 };
 
-/// Both formats of values, and the command that changes one.
-fn servers() -> [(&'static str, Builder, &'static str); 2] {
+/// Both formats of values.
+fn servers() -> [(&'static str, Builder); 2] {
     let tair = Server::redis7().module(Binary::TairString.find().expect("the module"));
-    [("hash", Server::redis7(), "EVALSHA"), ("TairString", tair, "EXCAS")]
+    [("hash", Server::redis7()), ("TairString", tair)]
 }
 
 /// Runs the programs concurrently on a new server. Returns the number of updates and the stored value.
@@ -55,7 +55,7 @@ fn updates_of_two_processes_lose_no_increment() {
 
 #[test]
 fn two_processes_of_tasks_and_threads_lose_nothing() {
-    for (form, server, _) in servers() {
+    for (form, server) in servers() {
         let counted = count(server, &["tasks", "threads"], 64, 100).expect("programs");
         assert_eq!(counted, (12_800, 12_800), "{form}");
     }
@@ -86,12 +86,7 @@ mod blocking {
 }
 
 /// Asserts that each of 20 warm updates sends one command.
-fn each_is_one(
-    form: &str,
-    proxy: &Proxy,
-    swap: &str,
-    mut add: impl FnMut(&str) -> Result<u64, Error>,
-) {
+fn each_is_one(form: &str, proxy: &Proxy, mut add: impl FnMut(&str) -> Result<u64, Error>) {
     let began = Instant::now();
     // Every script is loaded, and the value exists.
     for key in ["warm", "warm", "n"] {
@@ -106,14 +101,14 @@ fn each_is_one(
     // An async connection may send a PING after 50 ms without a reply.
     assert!(pings.len() as u128 * 50 <= began.elapsed().as_millis(), "{form}: {pings:?}");
     assert!(
-        texts.len() == 20 && texts.iter().all(|text| text.starts_with(swap)),
+        texts.len() == 20 && texts.iter().all(|text| text.starts_with("EVALSHA")),
         "{form}: {texts:?}"
     );
 }
 
 #[test]
 fn warm_update_is_a_single_command() {
-    for (form, server, swap) in servers() {
+    for (form, server) in servers() {
         let server = server.start().expect("a server");
         let proxy = Proxy::start(server.addr()).expect("a proxy");
         let url = proxy.url();
@@ -121,14 +116,14 @@ fn warm_update_is_a_single_command() {
         for key in ["warm", "n"] {
             client.versioned::<u64>(key).create(&0).expect("created");
         }
-        each_is_one(form, &proxy, swap, |key| blocking::add(&client, key));
+        each_is_one(form, &proxy, |key| blocking::add(&client, key));
 
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         let client = runtime.block_on(tairlock::Client::connect(&*url)).expect("a client");
         for key in ["warm", "n"] {
             runtime.block_on(client.versioned::<u64>(key).overwrite(&0)).expect("written");
         }
-        each_is_one(form, &proxy, swap, |key| runtime.block_on(asynchronous::add(&client, key)));
+        each_is_one(form, &proxy, |key| runtime.block_on(asynchronous::add(&client, key)));
     }
 }
 
@@ -136,11 +131,10 @@ fn warm_update_is_a_single_command() {
 fn one_is_lost(
     form: &str,
     proxy: &Proxy,
-    swap: &str,
     before: u64,
     mut add: impl FnMut(&str) -> Result<u64, Error>,
 ) {
-    proxy.once(swap, Fault::SwallowAndCut);
+    proxy.once("EVALSHA", Fault::SwallowAndCut);
     match (form, add("n")) {
         (_, Ok(n)) => assert_eq!(n, before + 1, "{form}"),
         // A TairString does not store the writer: another client may have added one.
@@ -152,26 +146,26 @@ fn one_is_lost(
 
 #[test]
 fn lost_reply_is_resolved_or_reported() {
-    for (form, server, swap) in servers() {
+    for (form, server) in servers() {
         let server = server.start().expect("a server");
         let proxy = Proxy::start(server.addr()).expect("a proxy");
         let url = proxy.url();
         let client = tairlock_sync::Client::connect(&*url).expect("a client");
         client.versioned::<u64>("n").create(&0).expect("created");
         blocking::add(&client, "n").expect("added");
-        one_is_lost(form, &proxy, swap, 1, |key| blocking::add(&client, key));
+        one_is_lost(form, &proxy, 1, |key| blocking::add(&client, key));
 
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         let client = runtime.block_on(tairlock::Client::connect(&*url)).expect("a client");
         runtime.block_on(asynchronous::add(&client, "n")).expect("added");
         let add = |key: &str| runtime.block_on(asynchronous::add(&client, key));
-        one_is_lost(form, &proxy, swap, 4, add);
+        one_is_lost(form, &proxy, 4, add);
     }
 }
 
 #[test]
 fn concurrent_updates_share_writes() {
-    for (form, server, swap) in servers() {
+    for (form, server) in servers() {
         let server = server.start().expect("a server");
         let proxy = Proxy::start(server.addr()).expect("a proxy");
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
@@ -192,7 +186,7 @@ fn concurrent_updates_share_writes() {
             assert_eq!(results, Vec::from_iter(2..642), "{form}: each has its own result");
             assert_eq!(value.read().await.expect("read").expect("a number").value, 641);
         });
-        let writes = proxy.texts().iter().filter(|text| text.starts_with(swap)).count();
+        let writes = proxy.texts().iter().filter(|text| text.starts_with("EVALSHA")).count();
         assert!(writes < 320, "{form}: {writes} writes of 640 updates");
     }
 }
@@ -200,7 +194,7 @@ fn concurrent_updates_share_writes() {
 /// Among many updates of one value, every fourth fails, every fourth panics, and every fourth is dropped.
 #[test]
 fn ended_updates_do_not_affect_those_they_share_writes_with() {
-    for (form, server, _) in servers() {
+    for (form, server) in servers() {
         let server = server.start().expect("a server");
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         let (committed, stored) = runtime.block_on(async {
@@ -259,7 +253,7 @@ fn ended_updates_do_not_affect_those_they_share_writes_with() {
 /// Tasks and threads update one value through two clients, while connections are cut after a write.
 #[test]
 fn shared_write_with_a_lost_reply_counts_once() {
-    for (form, server, swap) in servers() {
+    for (form, server) in servers() {
         let server = server.start().expect("a server");
         let proxy = Proxy::start(server.addr()).expect("a proxy");
         let url = proxy.url();
@@ -287,8 +281,8 @@ fn shared_write_with_a_lost_reply_counts_once() {
                 });
             }
             for cut in 1..=8 {
-                assert!(proxy.wait_for(swap, cut * 8, Duration::from_secs(30)));
-                proxy.once(swap, Fault::SwallowAndCut);
+                assert!(proxy.wait_for("EVALSHA", cut * 8, Duration::from_secs(30)));
+                proxy.once("EVALSHA", Fault::SwallowAndCut);
             }
         });
         let (added, unknown) = (added.into_inner(), unknown.into_inner());

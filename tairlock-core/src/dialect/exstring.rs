@@ -2,7 +2,7 @@
 
 use super::{
     Batch, Command, Decoded, Encoding, OpParams, Probe, Reply,
-    hash::{begin, expiry, millis, wrong_type},
+    hash::{HASH, base, begin, expiry, millis, wrong_type},
     lua::{Form, LuaScript, ScriptEncoding, lua_script, script_encoding},
     probe::int_means_supported,
 };
@@ -13,9 +13,9 @@ use crate::{
     value::{Expiry, MAX_VERSION, StoredValue, ValueAction, version_exhausted},
 };
 
-static SWAP: LuaScript = lua_script!("value_expiry.lua", "exstring_swap.lua");
+static SWAP: LuaScript = lua_script!("value_base.lua", "value_expiry.lua", "exstring_swap.lua");
 static PUT: LuaScript = lua_script!("exstring_put.lua");
-static REMOVE: LuaScript = lua_script!("exstring_remove.lua");
+static REMOVE: LuaScript = lua_script!("value_base.lua", "exstring_remove.lua");
 
 /// The actions that need more than one command.
 static SCRIPT: ScriptEncoding = script_encoding!(encode_script, decode_script);
@@ -35,6 +35,7 @@ enum ExForm {
     SwapAndGet,
     Script,
     Remove,
+    RemoveByScript,
 }
 
 impl ExString {
@@ -43,7 +44,10 @@ impl ExString {
             ValueAction::Read => ExForm::Get,
             // A version above `MAX_VERSION` would be negative on Tair, so the value is only read.
             ValueAction::Swap { expected, .. } if *expected >= MAX_VERSION => ExForm::Get,
-            ValueAction::Swap { expected, new } => match (new.expiry, *expected) {
+            // No command compares the bytes.
+            ValueAction::Swap { base: Some(_), .. } => ExForm::Script,
+            ValueAction::Remove { base: Some(_), .. } => ExForm::RemoveByScript,
+            ValueAction::Swap { expected, new, .. } => match (new.expiry, *expected) {
                 (Expiry::Persist, _) => ExForm::Swap,
                 (Expiry::After(_), 1..) => ExForm::SwapAndGet,
                 (Expiry::After(_) | Expiry::Keep, _) => ExForm::Script,
@@ -57,9 +61,9 @@ impl ExString {
 fn encode_script(params: &OpParams, form: Form) -> Command {
     let run = |script: &'static LuaScript| script.command(form, &[&params.key]);
     match params.action() {
-        ValueAction::Swap { expected, new } => {
+        ValueAction::Swap { expected, new, .. } => {
             let command = run(&SWAP).arg(&new.value).arg(*expected);
-            expiry(command, new.expiry)
+            base(expiry(command, new.expiry), params.action())
         }
         ValueAction::Create { new, first } => {
             let command = begin(run(&PUT).arg("create"), *first);
@@ -70,7 +74,8 @@ fn encode_script(params: &OpParams, form: Form) -> Command {
             expiry(command.arg(&new.value), new.expiry)
         }
         ValueAction::Read | ValueAction::Remove { .. } => {
-            run(&REMOVE).arg(params.action().expected().unwrap_or_default())
+            let command = run(&REMOVE).arg(params.action().expected().unwrap_or_default());
+            base(command, params.action())
         }
     }
 }
@@ -98,6 +103,7 @@ fn decode_script(params: &OpParams, reply: Reply) -> Decoded {
             _ => Decoded::unexpected(Reply::Nil),
         },
         (b"none", _) => Decoded::Response(Response::KeyMissing),
+        (b"held", _) => HASH.decode(params, reply),
         (b"moved", _) => Decoded::FollowUp(&ExGet),
         (b"end", _) => Decoded::Error(version_exhausted()),
         (b"far", _) => Decoded::FollowUp(&OverwriteLargeVersion),
@@ -112,17 +118,18 @@ impl Encoding for ExString {
 
     fn encode(&self, params: &OpParams) -> Command {
         match (Self::form(params.action()), params.action()) {
-            (ExForm::Swap, ValueAction::Swap { expected, new }) => {
+            (ExForm::Swap, ValueAction::Swap { expected, new, .. }) => {
                 keyed("EXCAS", params).arg(&new.value).arg(*expected)
             }
-            (ExForm::SwapAndGet, ValueAction::Swap { expected, new }) => {
+            (ExForm::SwapAndGet, ValueAction::Swap { expected, new, .. }) => {
                 let command = keyed("EXSET", params).arg(&new.value).arg("XX");
                 with_px(command.arg("VER").arg(*expected), new.expiry).arg("WITHVERSION")
             }
-            (ExForm::Remove, ValueAction::Remove { expected }) => {
+            (ExForm::Remove, ValueAction::Remove { expected, .. }) => {
                 keyed("EXCAD", params).arg(*expected)
             }
             (ExForm::Script, _) => SCRIPT.encode(params),
+            (ExForm::RemoveByScript, _) => DELETE.encode(params),
             _ => keyed("EXGET", params),
         }
     }
@@ -138,6 +145,7 @@ impl Encoding for ExString {
         match Self::form(params.action()) {
             ExForm::Get | ExForm::SwapAndGet => got(params, reply),
             ExForm::Script => SCRIPT.decode(params, reply),
+            ExForm::RemoveByScript => DELETE.decode(params, reply),
             ExForm::Swap => swapped(params, reply),
             ExForm::Remove => match reply {
                 Reply::Int(1) => Decoded::Response(Response::Removed),
@@ -300,7 +308,7 @@ impl Encoding for OverwriteLargeVersion {
     }
 }
 
-/// Deletion by a script, for a full server.
+/// Deletion by a script, for an update or a full server.
 static DELETE: ScriptEncoding = script_encoding!(encode_script, |_, reply| decode_delete(reply));
 
 fn decode_delete(reply: Reply) -> Decoded {

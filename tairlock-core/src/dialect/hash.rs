@@ -15,9 +15,12 @@ use crate::{
 };
 
 static READ: LuaScript = lua_script!("value_read.lua");
-static SWAP: LuaScript = lua_script!("value_expiry.lua", "value_swap.lua");
+static SWAP: LuaScript = lua_script!("value_base.lua", "value_expiry.lua", "value_swap.lua");
 static PUT: LuaScript = lua_script!("value_expiry.lua", "value_put.lua");
-static REMOVE: LuaScript = lua_script!("value_remove.lua");
+static REMOVE: LuaScript = lua_script!("value_base.lua", "value_remove.lua");
+
+/// The length of a SHA-1 digest in hexadecimal. Only shorter values stand for themselves, so none is taken for a digest.
+const DIGEST_DIGITS: usize = 40;
 
 /// The actions on a versioned value, as scripts on a hash.
 pub(super) static HASH: ScriptEncoding = script_encoding!(encode, decode);
@@ -28,9 +31,9 @@ fn encode(params: &OpParams, form: Form) -> Command {
         // A value at `MAX_VERSION` cannot be swapped, so only read it.
         ValueAction::Swap { expected, .. } if *expected >= MAX_VERSION => run(&READ),
         ValueAction::Read => run(&READ),
-        ValueAction::Swap { expected, new } => {
+        ValueAction::Swap { expected, new, .. } => {
             let command = run(&SWAP).arg(*expected).arg(expected + 1);
-            expiry(written(command, new), new.expiry)
+            base(expiry(written(command, new), new.expiry), params.action())
         }
         ValueAction::Create { new, first } => {
             let command = begin(run(&PUT).arg("create"), *first);
@@ -40,7 +43,7 @@ fn encode(params: &OpParams, form: Form) -> Command {
             let command = begin(run(&PUT).arg("overwrite"), *first);
             expiry(written(command, new), new.expiry)
         }
-        ValueAction::Remove { expected } => run(&REMOVE).arg(*expected),
+        ValueAction::Remove { expected, .. } => base(run(&REMOVE).arg(*expected), params.action()),
     }
 }
 
@@ -141,6 +144,15 @@ pub(super) fn wrong_type(kind: &str, here: &str) -> BackendError {
 
 fn written(command: Command, new: &NewValue) -> Command {
     command.arg(&new.value).arg(new.write_id.0)
+}
+
+/// Appends the bytes that `action` expects, if any, as `value_base.lua` compares them. A long value is not sent twice.
+pub(super) fn base(command: Command, action: &ValueAction) -> Command {
+    match action.base() {
+        None => command,
+        Some(bytes) if bytes.len() < DIGEST_DIGITS => command.arg(bytes),
+        Some(bytes) => command.arg(sha1_smol::Sha1::from(bytes).digest().to_string().as_str()),
+    }
 }
 
 pub(super) fn begin(command: Command, first: InitialVersion) -> Command {

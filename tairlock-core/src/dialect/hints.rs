@@ -47,7 +47,10 @@ fn grant(op: OpKind, index: usize, key: &Key) -> String {
     let pattern = format!("a key pattern (`~…`) that covers {key:?}");
     match op {
         OpKind::Value if index == 0 => {
-            format!("grant the user EXGET, EXCAS, EXSET, EXCAD, EVALSHA and EVAL and {pattern}")
+            format!(
+                "grant the user EXGET, EXCAS, EXSET, EXCAD, EVALSHA, EVAL, DEL, TYPE, TIME, PTTL and PEXPIRE \
+                 and {pattern}"
+            )
         }
         OpKind::Value => format!(
             "grant the user EVALSHA, EVAL, HMGET, HSET, HGET, HINCRBY, DEL, EXISTS, TYPE, TIME, PEXPIRE \

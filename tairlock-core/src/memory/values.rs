@@ -54,12 +54,15 @@ impl Store {
             (ValueAction::Swap { .. } | ValueAction::Remove { .. }, None) => {
                 Ok(Response::KeyMissing)
             }
-            (ValueAction::Swap { expected, .. } | ValueAction::Remove { expected }, Some(held))
-                if held.version != *expected =>
+            (
+                ValueAction::Swap { expected, .. } | ValueAction::Remove { expected, .. },
+                Some(held),
+            ) if held.version != *expected
+                || op.action.base().is_some_and(|base| *base != *held.value) =>
             {
                 Ok(Response::Current(held))
             }
-            (ValueAction::Swap { expected, new }, Some(_)) => {
+            (ValueAction::Swap { expected, new, .. }, Some(_)) => {
                 self.write(key, new, after(*expected)?, now)
             }
             (ValueAction::Remove { .. }, Some(_)) => {

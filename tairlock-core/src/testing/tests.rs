@@ -45,7 +45,7 @@ fn conflicting_write_is_not_the_callers_own() {
 #[test]
 fn removal_is_recorded_as_a_delete() {
     let server = TestServer::new(1);
-    send(&server, &on_value(ValueAction::Remove { expected: 1 }));
+    send(&server, &on_value(ValueAction::Remove { expected: 1, base: None }));
     assert_eq!(server.history()[0].operation, Operation::Delete);
 }
 

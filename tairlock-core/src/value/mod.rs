@@ -173,6 +173,18 @@ impl fmt::Debug for NewValue {
     }
 }
 
+/// The bytes that an update has computed on.
+///
+/// A version alone does not identify them. A server that loses writes, as in a failover, issues their versions again.
+#[derive(Clone, PartialEq, Eq)]
+pub struct BaseValue(pub Arc<[u8]>);
+
+impl fmt::Debug for BaseValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.0.len())
+    }
+}
+
 /// The version of a new value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InitialVersion {
@@ -200,10 +212,12 @@ pub enum ValueAction {
     /// Reads the value.
     #[default]
     Read,
-    /// Replaces the value if its version is `expected`.
+    /// Replaces the value if its version is `expected`, and its bytes are `base`.
     Swap {
         /// The version that the value must have.
         expected: u64,
+        /// The bytes that the value must have; `None` if the caller knows only the version.
+        base: Option<BaseValue>,
         /// The value to write.
         new: NewValue,
     },
@@ -221,10 +235,12 @@ pub enum ValueAction {
         /// The version if the key holds no value.
         first: InitialVersion,
     },
-    /// Deletes the value if its version is `expected`.
+    /// Deletes the value if its version is `expected`, and its bytes are `base`.
     Remove {
         /// The version that the value must have.
         expected: u64,
+        /// The bytes that the value must have; `None` if the caller knows only the version.
+        base: Option<BaseValue>,
     },
 }
 
@@ -244,7 +260,15 @@ impl ValueAction {
     #[must_use]
     pub const fn expected(&self) -> Option<u64> {
         match self {
-            Self::Swap { expected, .. } | Self::Remove { expected } => Some(*expected),
+            Self::Swap { expected, .. } | Self::Remove { expected, .. } => Some(*expected),
+            Self::Read | Self::Create { .. } | Self::Overwrite { .. } => None,
+        }
+    }
+
+    /// Returns the bytes that the value must have; `None` if the action has no such condition.
+    pub(crate) fn base(&self) -> Option<&[u8]> {
+        match self {
+            Self::Swap { base, .. } | Self::Remove { base, .. } => Some(&base.as_ref()?.0),
             Self::Read | Self::Create { .. } | Self::Overwrite { .. } => None,
         }
     }

@@ -112,7 +112,7 @@ impl ValueRequest {
     /// Returns the operation that writes `value` if the current version is `expected`.
     #[must_use]
     pub fn swap(&self, value: Arc<[u8]>, expected: u64, write_id: WriteId) -> ValueOp {
-        self.op(ValueAction::Swap { expected, new: self.new_value(value, write_id) })
+        self.op(ValueAction::Swap { expected, base: None, new: self.new_value(value, write_id) })
     }
 
     /// Returns the operation that writes `value` if the key holds none.
@@ -132,7 +132,7 @@ impl ValueRequest {
     /// Returns the operation that removes the value if the current version is `expected`.
     #[must_use]
     pub fn remove(&self, expected: u64) -> ValueOp {
-        self.op(ValueAction::Remove { expected })
+        self.op(ValueAction::Remove { expected, base: None })
     }
 
     fn op(&self, action: ValueAction) -> ValueOp {
@@ -189,7 +189,7 @@ macro_rules! __versioned_options {
         /// Sets the version of a new value, for example 1 if other programs use the same keys and expect that.
         ///
         /// Defaults to the server's time, which no earlier value of the key had as a version. With a fixed version, a
-        /// client that read before a removal can write after it, over a new value that it has not seen.
+        /// `compare_and_set` or a `remove` with a version from before a removal can hit a new value. Updates also compare the bytes.
         pub fn initial_version(self, version: u64) -> Self {
             self.set(|request| request.initial_version(version))
         }

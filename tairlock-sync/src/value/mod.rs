@@ -186,6 +186,8 @@ impl<T> Versioned<T> {
 
     /// Writes `value` if the version is still `version`, and returns the new version.
     ///
+    /// A server that loses writes in a failover issues their versions again. Only [`update`](Self::update) notices that.
+    ///
     /// ```
     /// # fn main() -> Result<(), tairlock_sync::Error> {
     /// # let client = tairlock_sync::Client::in_memory();

@@ -200,6 +200,8 @@ impl<T> Versioned<T> {
 
     /// Writes `value` if the version is still `version`, and returns the new version.
     ///
+    /// A server that loses writes in a failover issues their versions again. Only [`update`](Self::update) notices that.
+    ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
     /// # let client = tairlock::Client::in_memory();

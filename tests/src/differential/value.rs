@@ -8,13 +8,19 @@ use tairlock_core::memory::{Health, Store};
 use tairlock_core::{
     op::{Op, Response},
     time::Timestamp,
-    value::{InitialVersion, MAX_VERSION, NewValue, StoredValue, ValueAction, ValueOp, WriteId},
+    value::{
+        BaseValue, InitialVersion, MAX_VERSION, NewValue, StoredValue, ValueAction, ValueOp,
+        WriteId,
+    },
 };
 
 use super::{op_generator::is_read, spec::Answer};
 
 /// The first version that a script's number type rounds.
 const FIRST_ROUNDED: u64 = 1 << 53;
+
+/// The shortest value that is compared by its digest. It is also the digest of another one.
+const DIGEST_OF_1: &str = "356a192b7913b04c54574d18c28d46e6395428ab";
 
 /// A version near the last one. Closer ones round to the last version and count as exhausted in TairStrings.
 const NEAR_THE_LAST: u64 = MAX_VERSION - 4_096;
@@ -23,7 +29,8 @@ const NEAR_THE_LAST: u64 = MAX_VERSION - 4_096;
 /// store's.
 pub(super) fn value_op(key: impl Strategy<Value = Key>) -> impl Strategy<Value = ValueOp> {
     // All values are UTF-8: redis-rs closes a connection if an error quotes other bytes.
-    let texts = ["", "OK", "1", "none", "é\0\r\n"].map(str::as_bytes);
+    let texts = ["", "OK", "1", "none", "é\0\r\n", DIGEST_OF_1].map(str::as_bytes);
+    let base = proptest::option::of(select(texts.to_vec()).prop_map(|text| BaseValue(text.into())));
     let expiries = [
         Expiry::Persist,
         Expiry::Keep,
@@ -53,12 +60,12 @@ pub(super) fn value_op(key: impl Strategy<Value = Key>) -> impl Strategy<Value =
     ]);
     let action = prop_oneof![
         2 => Just(ValueAction::Read),
-        5 => (expected.clone(), new.clone())
-            .prop_map(|(expected, new)| ValueAction::Swap { expected, new }),
+        5 => (expected.clone(), base.clone(), new.clone())
+            .prop_map(|(expected, base, new)| ValueAction::Swap { expected, base, new }),
         3 => (new.clone(), first.clone())
             .prop_map(|(new, first)| ValueAction::Create { new, first }),
         2 => (new, first).prop_map(|(new, first)| ValueAction::Overwrite { new, first }),
-        2 => expected.prop_map(|expected| ValueAction::Remove { expected }),
+        2 => (expected, base).prop_map(|(expected, base)| ValueAction::Remove { expected, base }),
     ];
     (key, action).prop_map(|(key, action)| ValueOp { key, action })
 }

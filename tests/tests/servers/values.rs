@@ -44,8 +44,8 @@ fn tair() -> Builder {
 }
 
 /// Both forms that values have.
-fn servers() -> [(&'static str, Builder, &'static str); 2] {
-    [("hash", Server::redis7(), "EVALSHA"), ("TairString", tair(), "EXCAS")]
+pub(crate) fn servers() -> [(&'static str, Builder); 2] {
+    [("hash", Server::redis7()), ("TairString", tair())]
 }
 
 pub(crate) fn number(bytes: &[u8]) -> u64 {
@@ -73,7 +73,7 @@ fn warmed_up(client: &dyn TestClient) -> Box<dyn Value> {
 }
 
 fn update_takes_1_command_warm_and_2_cold(driver: &dyn Driver) {
-    for (form, server, swap) in servers() {
+    for (form, server) in servers() {
         let server = server.start().expect("a server");
         let proxy = Proxy::start(server.addr()).expect("a proxy");
         let client = client_at(driver, proxy.url());
@@ -83,7 +83,7 @@ fn update_takes_1_command_warm_and_2_cold(driver: &dyn Driver) {
             value.update(&mut add_one).expect("update");
             assert_eq!(sent(driver, &proxy).len(), round, "{form}: {:?}", proxy.texts());
         }
-        assert_eq!((proxy.count(swap), round_trips(driver, &proxy)), (20, 20), "{form}");
+        assert_eq!((proxy.count("EVALSHA"), round_trips(driver, &proxy)), (20, 20), "{form}");
         assert!(proxy.count("PING") < 20, "{form}: only a late reply costs a PING");
 
         // Handles of one client share what they saw; another client has seen nothing.
@@ -116,6 +116,10 @@ fn update_with_expiry_is_a_single_round_trip(driver: &dyn Driver) {
     keep.update(&mut add_one).expect("update");
     proxy.clear();
     minute.update(&mut add_one).expect("update");
+    assert_eq!((proxy.count("EVALSHA"), sent(driver, &proxy).len()), (1, 1), "{:?}", proxy.texts());
+    let version = read_existing(&*minute).version;
+    proxy.clear();
+    minute.compare_and_set(b"2", version).expect("compare_and_set");
     assert_eq!((proxy.count("EXSET k"), proxy.count("EXGET k")), (1, 1), "{:?}", proxy.texts());
     assert_eq!(
         (sent(driver, &proxy).len(), round_trips(driver, &proxy)),
@@ -140,7 +144,7 @@ fn update_with_expiry_is_a_single_round_trip(driver: &dyn Driver) {
 fn conflicting_update_retries_without_reading(driver: &dyn Driver) {
     const CLIENTS: u64 = 6;
     const EACH: u64 = 40;
-    for (form, server, _) in servers() {
+    for (form, server) in servers() {
         let server = server.start().expect("a server");
         let proxy = Proxy::start(server.addr()).expect("a proxy");
         let clients: Vec<_> = (0..CLIENTS).map(|_| client_at(driver, proxy.url())).collect();
@@ -176,13 +180,13 @@ const FAULTS: [Fault; 4] =
     [Fault::Swallow, Fault::SwallowAndCut, Fault::CutMidFrame, Fault::LoseRequest];
 
 fn lost_replies_apply_no_update_twice(driver: &dyn Driver) {
-    for (form, server, swap) in servers() {
+    for (form, server) in servers() {
         let server = server.start().expect("a server");
         let proxy = Proxy::start(server.addr()).expect("a proxy");
         for fault in FAULTS {
             let value = warmed_up(&*client_at(driver, proxy.url()));
             let Snapshot { version, .. } = read_existing(&*value);
-            proxy.once(swap, fault.clone());
+            proxy.once("EVALSHA", fault.clone());
             let outcome = value.update(&mut add_one);
             let after = read_existing(&*value);
             assert_eq!(after.version, version + 1, "{form} {fault:?}: {outcome:?}");
@@ -246,7 +250,7 @@ fn count_updates(
 }
 
 fn killed_connections_apply_no_update_twice(driver: &dyn Driver) {
-    for (form, server, swap) in servers() {
+    for (form, server) in servers() {
         let server = server.start().expect("a server");
         let proxy = Proxy::start(server.addr()).expect("a proxy");
         let clients: Vec<_> = (0..4).map(|_| client_at(driver, proxy.url())).collect();
@@ -257,7 +261,7 @@ fn killed_connections_apply_no_update_twice(driver: &dyn Driver) {
                 cuts += 1;
                 proxy.clear();
                 // Closes all connections while some writes are in flight.
-                if proxy.wait_for(swap, 20, Duration::from_millis(50)) && cuts <= 10 {
+                if proxy.wait_for("EVALSHA", 20, Duration::from_millis(50)) && cuts <= 10 {
                     proxy.cut();
                 }
             }
@@ -270,7 +274,7 @@ fn killed_connections_apply_no_update_twice(driver: &dyn Driver) {
 }
 
 fn restarts_apply_no_update_twice(driver: &dyn Driver) {
-    for (form, server, _) in servers() {
+    for (form, server) in servers() {
         // Every acknowledged write is on disk.
         let server = server.config(["appendonly", "yes"]).config(["appendfsync", "always"]);
         let mut server = server.start().expect("a server");
@@ -414,7 +418,7 @@ fn flushed_scripts_are_sent_again(driver: &dyn Driver) {
 }
 
 fn ten_megabyte_value_is_stored(driver: &dyn Driver) {
-    for (form, server, _) in servers() {
+    for (form, server) in servers() {
         let server = server.start().expect("a server");
         let (url, response) = (Some(server.url()), Some(HANG_TIMEOUT));
         let config = Config { url, response, ..Config::default() };

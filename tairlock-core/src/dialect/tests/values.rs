@@ -5,7 +5,9 @@ use std::time::Duration;
 use BackendErrorKind::{NotReady, Server, Unsupported, WrongType};
 
 use super::*;
-use crate::value::{Expiry, InitialVersion, MAX_VERSION, NewValue, ValueAction, ValueOp, WriteId};
+use crate::value::{
+    BaseValue, Expiry, InitialVersion, MAX_VERSION, NewValue, ValueAction, ValueOp, WriteId,
+};
 
 pub(super) fn op(action: ValueAction) -> Op {
     Op::Value(ValueOp { key: key(), action })
@@ -20,7 +22,7 @@ pub(super) fn overwrite() -> ValueAction {
 }
 
 fn swap(expected: u64, expiry: Expiry) -> Op {
-    op(ValueAction::Swap { expected, new: new(expiry) })
+    op(ValueAction::Swap { expected, base: None, new: new(expiry) })
 }
 
 fn on_tair(op: &Op, script: &[(&str, Reply)]) -> Result<Response, BackendError> {
@@ -41,6 +43,23 @@ fn value_at_the_last_version_is_only_read() {
 }
 
 #[test]
+fn update_sends_a_short_base_and_the_digest_of_a_long_one() {
+    let (short, long) = ("a".repeat(39), "a".repeat(40));
+    for (bytes, sent) in [(&short, &*short), (&long, "a56559418dc7908ce5f0b24b05c78e055cb863dc")] {
+        let base = Some(BaseValue(bytes.as_bytes().into()));
+        assert_eq!(format!("{base:?}"), format!("Some({} bytes)", bytes.len()));
+        let swap = ValueAction::Swap { expected: 7, base: base.clone(), new: new(Expiry::Persist) };
+        for action in [swap, ValueAction::Remove { expected: 7, base }] {
+            for set in [CommandSet::Scripts, CommandSet::Tair] {
+                let batch = Exchange::new(&op(action.clone()), &Capabilities::of(set)).next_batch();
+                assert_eq!(batch[0].name(), "EVALSHA");
+                assert_eq!(batch[0].args().last(), Some(sent.as_bytes()));
+            }
+        }
+    }
+}
+
+#[test]
 fn ok_is_read_as_a_status_and_as_bytes() {
     let written = word("OK", &[bytes(""), Reply::Int(8)]);
     assert_eq!(on_tair(&swap(7, Expiry::Persist), &[("EXCAS", written)]), Ok(Response::Written(8)));
@@ -54,7 +73,7 @@ fn error_of_a_write_is_neither_a_conflict_nor_a_full_server() {
     let expiring = swap(7, Expiry::After(Duration::from_secs(1)));
     let script = [("EXSET", error("LOADING wait")), ("EXGET", word("v", &[Reply::Int(7)]))];
     fails(on_tair(&expiring, &script), NotReady, "LOADING");
-    let remove = op(ValueAction::Remove { expected: 7 });
+    let remove = op(ValueAction::Remove { expected: 7, base: None });
     fails(on_tair(&remove, &[("EXCAD", error("LOADING wait"))]), NotReady, "LOADING");
 }
 

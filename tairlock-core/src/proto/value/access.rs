@@ -243,11 +243,13 @@ fn resolve(action: &ValueAction, stored: &StoredValue) -> WriteFate {
     match action {
         // The stored version is the one that this write would have. A foreign write id or another value proves
         // another client's write. An equal value without a write id proves nothing.
-        ValueAction::Swap { expected, new } if stored.version == expected + 1 => {
+        ValueAction::Swap { expected, new, .. } if stored.version == expected + 1 => {
             let another = stored.write_id.is_some() || stored.value != new.value;
             if another { WriteFate::NotDone } else { WriteFate::Unknown }
         }
-        ValueAction::Remove { expected } if stored.version == expected + 1 => WriteFate::NotDone,
+        ValueAction::Remove { expected, .. } if stored.version == expected + 1 => {
+            WriteFate::NotDone
+        }
         // The key holds the requested value, whichever client wrote it.
         ValueAction::Overwrite { new, .. }
             if stored.write_id.is_none() && stored.value == new.value =>

@@ -2,7 +2,7 @@
 
 use std::{thread, time::Duration};
 
-use redis::{Connection, RedisResult, cmd};
+use redis::{Connection, RedisResult, Value, cmd};
 use serde::{Deserialize, Serialize};
 use tairlock_tests::{
     Proxy, Server,
@@ -193,10 +193,10 @@ impl Servers {
     /// Returns the numbers of the servers that are primaries.
     pub(crate) fn primaries(&self) -> Vec<usize> {
         let is_primary = |server: &Server| {
-            let role: RedisResult<Vec<redis::Value>> = cmd("ROLE").query(&mut server.cli());
-            role.is_ok_and(|role| {
-                matches!(role.first(), Some(redis::Value::BulkString(word)) if word == b"master")
-            })
+            let role: RedisResult<Vec<Value>> = cmd("ROLE").query(&mut server.cli());
+            role.is_ok_and(
+                |role| matches!(role.first(), Some(Value::BulkString(word)) if word == b"master"),
+            )
         };
         let servers = self.servers().iter().enumerate();
         servers.filter(|(_, server)| is_primary(server)).map(|(at, _)| at).collect()
@@ -216,20 +216,18 @@ impl Servers {
         self.servers().iter().map(count).sum()
     }
 
-    /// Executes `command` where `key` is stored: on each server of a quorum, otherwise on one.
-    pub(crate) fn execute(&self, key: &str, command: &redis::Cmd) -> Result<(), Error> {
+    /// Executes `command` where `key` is stored: on each server of a quorum, otherwise on one. Returns the last reply.
+    pub(crate) fn execute(&self, key: &str, command: &redis::Cmd) -> Result<Value, Error> {
         match &self.running {
             Running::Separate { servers, .. } => {
                 let count = if self.deployment == Deployment::Quorum { servers.len() } else { 1 };
-                let run = |server: &Server| command.exec(&mut server.cli());
-                Ok(servers.iter().take(count).try_for_each(run)?)
+                let run = |_, server: &Server| command.query(&mut server.cli());
+                Ok(servers.iter().take(count).try_fold(Value::Nil, run)?)
             }
-            Running::Cluster(cluster) => {
-                cluster.query::<redis::Value>(key.as_bytes(), command).map(drop)
-            }
+            Running::Cluster(cluster) => cluster.query(key.as_bytes(), command),
             Running::Sentinels(sentinels) => {
                 let primary = sentinels.primary()?;
-                Ok(command.exec(&mut sentinels.servers()[primary].cli())?)
+                Ok(command.query(&mut sentinels.servers()[primary].cli())?)
             }
         }
     }

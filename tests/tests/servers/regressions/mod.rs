@@ -10,5 +10,6 @@ mod open_connection_left_unused;
 mod permit_granted_but_not_stored;
 mod places_lost_without_publish;
 mod resize_undone_by_late_release;
+mod update_lost_after_failover;
 mod update_starved_by_nearer_client;
 mod write_reported_as_not_executed;

@@ -199,3 +199,20 @@ fn closed_client_makes_one_last_attempt_at_once() {
     assert!(matches!(client.poll(&mut update, at(0)), Ok(UpdateStep::Closed)));
     assert_eq!(server.sent_ops.len(), 2);
 }
+
+#[test]
+fn copy_from_before_a_failover_is_not_written() {
+    for removes in [false, true] {
+        let mut server = Server::default();
+        // The server lost the write of 5, and has issued its version for 7.
+        server.store.put_stored(request().key, stored("7", 3));
+        let mut update = update(present("5", 3));
+        let mut copies = Vec::new();
+        while let Ok(UpdateStep::Compute(copy)) = run(&mut update, &mut server, at(0)) {
+            copies.push(parse(copy.as_ref()));
+            update.computed(if removes { Change::Remove } else { Change::Write(bytes("0")) });
+        }
+        assert_eq!(copies, [5, 7]);
+        assert_eq!(server.there().map(|stored| stored.version), (!removes).then_some(4));
+    }
+}

@@ -12,7 +12,10 @@ use crate::{
     proto::value::access::{ValueAccess, ValueOutcome},
     time::Timestamp,
     token::random::SplitMix64,
-    value::{CachedValue, MAX_VERSION, NewValue, ValueAction, ValueOp, WriteId, version_exhausted},
+    value::{
+        BaseValue, CachedValue, MAX_VERSION, NewValue, ValueAction, ValueOp, WriteId,
+        version_exhausted,
+    },
 };
 
 impl UpdateQueue {
@@ -116,15 +119,16 @@ impl UpdateQueue {
             let write_id = WriteId(random.next());
             NewValue { value, write_id, expiry: terms.expiry }
         });
+        let base = self.known.bytes().map(BaseValue);
         match (&self.known, new) {
             (CachedValue::Present(stored), Some(_)) if stored.version >= MAX_VERSION => {
                 Err(version_exhausted())
             }
             (CachedValue::Present(stored), Some(new)) => {
-                Ok(Some(ValueAction::Swap { expected: stored.version, new }))
+                Ok(Some(ValueAction::Swap { expected: stored.version, base, new }))
             }
             (CachedValue::Present(stored), None) => {
-                Ok(Some(ValueAction::Remove { expected: stored.version }))
+                Ok(Some(ValueAction::Remove { expected: stored.version, base }))
             }
             (_, Some(new)) => Ok(Some(ValueAction::Create { new, first: terms.first })),
             // The group has created a value and removed it.

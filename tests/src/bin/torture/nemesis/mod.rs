@@ -45,6 +45,7 @@ const FAULTS: &[Inject] = &[
     Nemesis::flush_scripts,
     Nemesis::delete_key,
     Nemesis::overwrite_key,
+    Nemesis::roll_value_back,
     Nemesis::lose_message,
     Nemesis::lose_message,
     Nemesis::lose_message,

@@ -1,6 +1,8 @@
 //! Faults of servers, and what other programs do to keys.
 
-use redis::cmd;
+use std::thread;
+
+use redis::{Value, cmd};
 use tairlock_tests::deployment::Error;
 
 use super::{Nemesis, Repair};
@@ -91,6 +93,20 @@ impl Nemesis {
         )
     }
 
+    /// A value loses its last writes, as in a failover. Its versions are issued again, while clients remember them.
+    pub(super) fn roll_value_back(&mut self) -> Result<(), Error> {
+        if self.pick_responsive_server().is_none() {
+            return Ok(());
+        }
+        let key = self.random.pick(&["value:0", "value:1"]);
+        let Value::BulkString(older) = self.servers.execute(key, cmd("DUMP").arg(key))? else {
+            return Ok(());
+        };
+        thread::park_timeout(self.random.ms(20, 300));
+        let restore = cmd("RESTORE").arg(key).arg(0).arg(older).arg("REPLACE").take();
+        self.change_key("value rolled back", key, &restore)
+    }
+
     fn change_key(&mut self, kind: &str, key: &str, command: &redis::Cmd) -> Result<(), Error> {
         if self.pick_responsive_server().is_none() {
             return Ok(());
@@ -99,6 +115,6 @@ impl Nemesis {
         self.record(kind, key);
         let done = self.servers.execute(key, command);
         self.record_data_loss(since, Some(key), false);
-        done
+        done.map(drop)
     }
 }
