@@ -86,7 +86,7 @@ fn decode_script(params: &OpParams, reply: Reply) -> Decoded {
             Some(Reply::Bytes(word)) => word.as_slice(),
             _ => b"",
         },
-        _ => return unexpected(reply),
+        _ => return unexpected_of_script(reply),
     };
     match (word, params.action()) {
         (b"done", ValueAction::Swap { expected, .. }) => {
@@ -263,6 +263,16 @@ fn unexpected(reply: Reply) -> Decoded {
     }
 }
 
+/// Decodes any other reply to a script. A server without scripts still has its TairStrings, so that causes no fall-back.
+fn unexpected_of_script(reply: Reply) -> Decoded {
+    match unexpected(reply) {
+        Decoded::Unsupported(error) if !error.to_string().contains("command called from") => {
+            Decoded::Error(error)
+        }
+        decoded => decoded,
+    }
+}
+
 /// `EXGET k` after a rejected write: the current value.
 #[derive(Debug)]
 struct ExGet;
@@ -316,7 +326,7 @@ fn decode_delete(reply: Reply) -> Decoded {
         Reply::Int(1) => Decoded::Response(Response::Removed),
         Reply::Int(0) => Decoded::FollowUp(&ExGet),
         Reply::Int(-1) => Decoded::Response(Response::KeyMissing),
-        other => unexpected(other),
+        other => unexpected_of_script(other),
     }
 }
 

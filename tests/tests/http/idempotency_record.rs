@@ -120,3 +120,34 @@ async fn unrecorded_response_is_returned_unless_rerun() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn execution_that_a_failover_lost_changes_no_other_record() {
+    for completion in [Completion::Recorded(response(b"other")), Completion::Discarded] {
+        let server = start_server();
+        let kept = process(&server, OnIncomplete::Rerun).await;
+        let lost = process(&server, OnIncomplete::Rerun).await;
+        let first = begin(&kept).await;
+        command(&server, &["DEL", &format!("{KEY}:lock")]);
+        command(&server, &["COPY", KEY, "replica"]);
+        let second = begin(&lost).await;
+        command(&server, &["RENAME", "replica", KEY]);
+        // This write gets the version that the second execution remembers.
+        complete(first, b"receipt").await.expect("recorded");
+        let late = with_timeout(second.complete(completion)).await;
+        assert!(matches!(late, Err(Rejection::Overtaken { .. })), "{late:?}");
+        let Ok(Admission::Replay(stored)) = admit(&lost).await else { panic!("no replay") };
+        assert_eq!(stored, response(b"receipt"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn response_is_recorded_although_the_server_lost_its_record() {
+    let server = start_server();
+    let idempotency = process(&server, OnIncomplete::Reject).await;
+    let execution = begin(&idempotency).await;
+    command(&server, &["DEL", KEY]);
+    complete(execution, b"receipt").await.expect("no other execution began");
+    let Ok(Admission::Replay(stored)) = admit(&idempotency).await else { panic!("no replay") };
+    assert_eq!(stored, response(b"receipt"));
+}

@@ -93,12 +93,12 @@ impl Idempotency {
             Err(error) => return Err(error.into()),
         };
         let snapshot = record.read().await?;
-        let version = snapshot.as_ref().map(|snapshot| snapshot.version);
+        let seen = snapshot.as_ref().map(|snapshot| snapshot.value.clone());
         if let Some(response) = lookup.stored_response(snapshot)? {
             return Ok(Admission::Replay(response));
         }
         let (on_incomplete, cancels_work) = (self.config.on_incomplete, self.config.cancels_work());
-        if version.is_some() && on_incomplete == OnIncomplete::Reject {
+        if seen.is_some() && on_incomplete == OnIncomplete::Reject {
             return Err(Rejection::Incomplete { key });
         }
         // The token is a secret, so the record holds a hash of it.
@@ -106,16 +106,8 @@ impl Idempotency {
         let execution_id = hash[..8].iter().map(|byte| format!("{byte:02x}")).collect();
         let begun = Record { fingerprint: fingerprint.0, execution_id, state: RecordState::Begun };
         let in_flight = self.in_flight.enter().ok_or(Error::Closed)?;
-        let execution = Execution {
-            guard,
-            record,
-            begun,
-            key,
-            version,
-            on_incomplete,
-            cancels_work,
-            in_flight,
-        };
+        let execution =
+            Execution { guard, record, begun, key, seen, on_incomplete, cancels_work, in_flight };
         Ok(Admission::Execute(Box::new(execution)))
     }
 }
@@ -154,7 +146,8 @@ pub struct Execution {
     record: Versioned<Record>,
     begun: Record,
     key: String,
-    version: Option<u64>,
+    /// The record of an earlier execution that did not complete.
+    seen: Option<Record>,
     on_incomplete: OnIncomplete,
     cancels_work: bool,
     in_flight: InFlightGuard,
@@ -175,22 +168,9 @@ impl Execution {
     /// # Cancel safety
     /// Not cancel safe: the request may be recorded as begun, and would stay incomplete.
     pub async fn begin(&mut self) -> Result<(), Rejection> {
-        let written = match self.version {
-            None => self.record.create(&self.begun).await,
-            Some(version) => self.record.compare_and_set(&self.begun, version).await,
-        };
-        let version = match written {
-            Ok(version) => version,
-            Err(Error::Conflict { .. }) => {
-                return Err(Rejection::InFlight { key: self.key.clone() });
-            }
-            Err(error @ Error::MaybeCommitted { .. }) => match self.record.read().await? {
-                Some(Snapshot { value, version, .. }) if value == self.begun => version,
-                _ => return Err(error.into()),
-            },
-            Err(error) => return Err(error.into()),
-        };
-        self.version = Some(version);
+        if !self.replace(self.seen.as_ref(), Some(&self.begun)).await? {
+            return Err(Rejection::InFlight { key: self.key.clone() });
+        }
         Ok(())
     }
 
@@ -218,34 +198,60 @@ impl Execution {
         _ = self.guard.release().await;
         drop(self.in_flight);
         match written {
-            Ok(()) => Ok(()),
-            Err(Error::Conflict { .. }) => Err(Rejection::Overtaken { key: self.key }),
+            Ok(true) => Ok(()),
+            Ok(false) => Err(Rejection::Overtaken { key: self.key }),
             Err(_) if self.on_incomplete == OnIncomplete::Reject => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
 
-    async fn write(&self, completion: Completion) -> Result<(), Error> {
-        let version = self.version.unwrap_or_default();
+    /// Returns `false` if the record is that of another execution.
+    async fn write(&self, completion: Completion) -> Result<bool, Error> {
         let state = match completion {
-            Completion::Recorded(response) => RecordState::Done(response),
-            Completion::TooLarge => RecordState::TooLarge,
-            Completion::Discarded => return self.record.remove(version).await,
-            Completion::Unknown => return Ok(()),
+            Completion::Recorded(response) => Some(RecordState::Done(response)),
+            Completion::TooLarge => Some(RecordState::TooLarge),
+            Completion::Discarded => None,
+            Completion::Unknown => return Ok(true),
         };
-        let done = Record { state, ..self.begun.clone() };
-        match self.record.compare_and_set(&done, version).await {
-            Err(error @ Error::MaybeCommitted { .. }) => match self.record.read().await? {
-                Some(current) if current.value == done => Ok(()),
-                Some(current) if current.value.execution_id != done.execution_id => {
-                    let (expected, found) = (Some(version), Some(current.version));
-                    Err(Error::Conflict { key: self.record.key()?.clone(), expected, found })
+        let done = state.map(|state| Record { state, ..self.begun.clone() });
+        self.replace(Some(&self.begun), done.as_ref()).await
+    }
+
+    /// Stores `new` if the record is `old`, or is gone. Returns `false` if another execution has written it.
+    ///
+    /// Records are compared, not versions: a server that loses writes in a failover issues their versions again.
+    async fn replace(&self, old: Option<&Record>, new: Option<&Record>) -> Result<bool, Error> {
+        let is_foreign = |stored: Option<&Record>| stored.is_some() && stored != old;
+        let replaced = self.record.update_option(|stored| {
+            if is_foreign(stored.as_ref()) {
+                return Err(NotReplaced::Foreign);
+            }
+            *stored = new.cloned();
+            Ok(())
+        });
+        match replaced.await {
+            Ok(()) => Ok(true),
+            Err(NotReplaced::Foreign) => Ok(false),
+            Err(NotReplaced::Failed(error @ Error::MaybeCommitted { .. })) => {
+                let stored = self.record.read().await?.map(|snapshot| snapshot.value);
+                match stored.as_ref() {
+                    stored if stored == new => Ok(true),
+                    stored if is_foreign(stored) => Ok(false),
+                    _ => Err(error),
                 }
-                _ => Err(error),
-            },
-            written => written.map(drop),
+            }
+            Err(NotReplaced::Failed(error)) => Err(error),
         }
     }
+}
+
+/// The reason why a record was not replaced.
+#[derive(Debug, thiserror::Error)]
+enum NotReplaced {
+    #[error("another execution has written the record")]
+    Foreign,
+    #[error(transparent)]
+    Failed(#[from] Error),
 }
 
 impl fmt::Debug for Execution {

@@ -22,7 +22,7 @@
 //! stored, and later requests get 409 `not-kept`. Endless bodies are not supported. The trailers of a *request* are
 //! kept by axum's layer, and by others with [`request_body`](IdempotencyLayer::request_body).
 //!
-//! A response is recorded only if the record is still the one that its execution began. An execution can
+//! A response is recorded only if no other execution has written the record since its own began. An execution can
 //! be paused for longer than its lease while the request begins again elsewhere. It then responds with
 //! 503 `overtaken`, because the request may have been executed twice.
 

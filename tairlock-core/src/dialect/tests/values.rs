@@ -86,6 +86,18 @@ fn only_a_missing_module_changes_the_form_of_values() {
 }
 
 #[test]
+fn refused_script_does_not_change_the_form_of_values() {
+    let remove = ValueAction::Remove { expected: 7, base: Some(BaseValue([].into())) };
+    for write in [overwrite(), remove].map(op) {
+        let refused = [("EVALSHA", error("ERR unknown command 'EVALSHA'"))];
+        fails(on_tair(&write, &refused), Unsupported, "EVALSHA");
+        let no_module = error("ERR Unknown Redis command called from script");
+        let script = [("EVALSHA", no_module), ("EVALSHA", word("none", &[]))];
+        assert_eq!(on_tair(&write, &script), Ok(Response::KeyMissing));
+    }
+}
+
+#[test]
 fn key_of_another_type_is_named() {
     let script = [("EXGET", error("WRONGTYPE no")), ("TYPE", Reply::Status("list".into()))];
     fails(on_tair(&op(ValueAction::Read), &script), WrongType, "holds a list");

@@ -105,8 +105,11 @@ pub(crate) enum Outcome {
     Busy,
     /// The name of a `ReleaseOutcome`.
     Released(String),
-    /// The number that an update has written.
-    Updated(u64),
+    /// An update has replaced a number by a higher one.
+    Updated {
+        read: u64,
+        written: u64,
+    },
     Done,
     /// The name of the error, and its text.
     Failed {

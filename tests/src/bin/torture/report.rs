@@ -166,7 +166,7 @@ fn name(kind: &str, action: Action, outcome: &Outcome) -> String {
         Action::Close => "close",
     };
     let outcome = match outcome {
-        Outcome::Granted { .. } | Outcome::Updated(_) | Outcome::Done => "done",
+        Outcome::Granted { .. } | Outcome::Updated { .. } | Outcome::Done => "done",
         Outcome::Busy => "busy",
         Outcome::Released(name) => name,
         Outcome::Failed { error, .. } => error,

@@ -78,10 +78,16 @@ fn store_that_accepts_a_lower_fence_is_found() {
 
 #[test]
 fn lost_update_is_found() {
-    let update =
-        |number, at| call(1, "value:0", Action::Update, at, at, Outcome::Updated(number)).into();
-    assert_eq!(broken([update(7, 10), update(7, 12)]), ["no lost update"]);
-    assert!(broken([update(7, 10), update(7, 12), lost_data(11)]).is_empty());
+    let update = |read, written, began, returned| {
+        let outcome = Outcome::Updated { read, written };
+        call(1, "value:0", Action::Update, began, returned, outcome).into()
+    };
+    assert_eq!(broken([update(6, 7, 10, 11), update(6, 8, 10, 11)]), ["no lost update"]);
+    assert_eq!(broken([update(6, 9, 10, 10), update(8, 10, 12, 12)]), ["no lost update"]);
+    assert_eq!(broken([update(6, 7, 10, 10), update(4, 5, 12, 12)]), ["no lost update"]);
+    assert!(broken([update(6, 7, 10, 10), update(7, 8, 12, 12)]).is_empty());
+    assert!(broken([update(7, 8, 10, 11), update(6, 7, 11, 12)]).is_empty(), "both at once");
+    assert!(broken([update(6, 7, 10, 10), update(6, 8, 12, 12), lost_data(11)]).is_empty());
 }
 
 #[test]

@@ -46,6 +46,7 @@ const FAULTS: &[Inject] = &[
     Nemesis::delete_key,
     Nemesis::overwrite_key,
     Nemesis::roll_value_back,
+    Nemesis::roll_value_back,
     Nemesis::lose_message,
     Nemesis::lose_message,
     Nemesis::lose_message,

@@ -1,12 +1,16 @@
 //! Faults of servers, and what other programs do to keys.
 
-use std::thread;
+use std::{thread, time::Duration};
 
 use redis::{Value, cmd};
 use tairlock_tests::deployment::Error;
 
 use super::{Nemesis, Repair};
-use crate::{history::now, plan::Deployment, worker::SHARED_KEYS};
+use crate::{
+    history::{now, span},
+    plan::Deployment,
+    worker::SHARED_KEYS,
+};
 
 impl Nemesis {
     /// A server process is stopped for a while: connections stay open, and nothing is answered.
@@ -93,18 +97,24 @@ impl Nemesis {
         )
     }
 
-    /// A value loses its last writes, as in a failover. Its versions are issued again, while clients remember them.
+    /// Values lose their last writes, as in a failover. Their versions are issued again, while clients remember them.
     pub(super) fn roll_value_back(&mut self) -> Result<(), Error> {
         if self.pick_responsive_server().is_none() {
             return Ok(());
         }
-        let key = self.random.pick(&["value:0", "value:1"]);
-        let Value::BulkString(older) = self.servers.execute(key, cmd("DUMP").arg(key))? else {
-            return Ok(());
-        };
-        thread::park_timeout(self.random.ms(20, 300));
-        let restore = cmd("RESTORE").arg(key).arg(0).arg(older).arg("REPLACE").take();
-        self.change_key("value rolled back", key, &restore)
+        // Few lost writes make it likely that a client meets the version that it remembers.
+        for key in ["value:0", "value:1"] {
+            let dump = || self.servers.execute(key, cmd("DUMP").arg(key));
+            let (older, until) = (dump()?, now() + span(Duration::from_millis(150)));
+            while now() < until && dump()? == older {
+                thread::park_timeout(Duration::from_millis(2));
+            }
+            if let (true, Value::BulkString(older)) = (now() < until, older) {
+                let restore = cmd("RESTORE").arg(key).arg(0).arg(older).arg("REPLACE").take();
+                self.change_key("value rolled back", key, &restore)?;
+            }
+        }
+        Ok(())
     }
 
     fn change_key(&mut self, kind: &str, key: &str, command: &redis::Cmd) -> Result<(), Error> {

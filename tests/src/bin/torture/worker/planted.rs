@@ -98,7 +98,8 @@ impl Caller<'_> {
                 swap.arg(script).arg(1).arg("value:0").arg(old).arg(new).query(self.connection)?
             };
             if is_written {
-                self.journal.record(call, Event::Returns(Outcome::Updated(new)));
+                let outcome = Outcome::Updated { read: old, written: new };
+                self.journal.record(call, Event::Returns(outcome));
                 return Ok(());
             }
             std::thread::park_timeout(random.ms(0, 1));

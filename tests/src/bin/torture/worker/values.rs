@@ -1,4 +1,4 @@
-//! Values: callers count, and write with fences.
+//! Values: callers raise numbers, and write with fences.
 
 use std::time::Duration;
 
@@ -6,27 +6,28 @@ use tairlock::Error;
 use tairlock_tests::driver::{LockOptions, ValueOptions};
 
 use super::caller::Caller;
-use crate::history::{Action, Event, Outcome};
+use crate::history::{Action, Event, Outcome, now};
 
 /// The time for an update, with all its retries.
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Caller<'_> {
-    /// Adds one to a number that all callers share.
+    /// Raises a number that all callers share to the time. A count would come back after a loss of data, and hide an old copy.
     pub(super) fn update(&mut self) {
         let key = self.random.pick(&["value:0", "value:1"]);
         let options = ValueOptions { timeout: UPDATE_TIMEOUT, ..ValueOptions::new(key) };
         let value = self.clients[0].value(&options);
         let call = self.journal.begin(Action::Update, key, self.limit(UPDATE_TIMEOUT));
-        let mut written = 0;
+        let (mut read, mut written) = (0, 0);
         let updated = value.update_or(b"0", &mut |number: &mut Vec<u8>| {
             let text = std::str::from_utf8(number).expect("digits");
-            written = text.parse::<u64>().expect("a number") + 1;
+            read = text.parse().expect("a number");
+            written = now().max(read + 1);
             *number = written.to_string().into_bytes();
             Ok(())
         });
         let outcome = match updated {
-            Ok(()) => Outcome::Updated(written),
+            Ok(()) => Outcome::Updated { read, written },
             Err(error) => Outcome::failed(&error),
         };
         self.journal.record(call, Event::Returns(outcome));
