@@ -113,17 +113,33 @@ fn loss_reason_is_shown_in_words() {
 fn extension_returns_the_validity_or_the_error() {
     let (held, extension) = (lease(time::now() + Duration::from_secs(3_600)), Extension::default());
     let mut cx = Context::from_waker(Waker::noop());
-    let mut finish = std::pin::pin!(extension.finish(&held));
+    let mut finish = std::pin::pin!(extension.finish(&held, std::future::pending()));
     assert!(finish.as_mut().poll(&mut cx).is_pending());
     extension.end(None);
     assert!(matches!(finish.poll(&mut cx), Poll::Ready(Ok(left)) if left.as_secs() > 60));
 
-    let failed = Extension::default();
+    let (failed, clock) = (Extension::new(Timestamp::NEVER), Clock::system());
     failed.end(Some(BackendError::new(BackendErrorKind::Timeout, "no reply")));
-    assert!(matches!(failed.wait(&held), Err(Error::Backend { .. })));
-    assert!(matches!(failed.wait(&lease(at(0))), Err(Error::Lost { .. })));
+    assert!(matches!(failed.wait(&held, &clock), Err(Error::Backend { .. })));
+    assert!(matches!(failed.wait(&lease(at(0)), &clock), Err(Error::Lost { .. })));
     held.mark_released(&mut Notices::default());
-    assert!(matches!(failed.wait(&held), Err(Error::Closed)));
+    assert!(matches!(failed.wait(&held, &clock), Err(Error::Closed)));
+}
+
+#[test]
+fn wait_for_an_extension_ends_at_its_deadline() {
+    let (held, clock) = (lease(time::now() + Duration::from_secs(3_600)), Clock::system());
+    let extension = Extension::new(time::now() + Duration::from_millis(5));
+    let kind = |result: Result<_, Error>| result.unwrap_err().backend_error().unwrap().kind();
+    assert_eq!(kind(extension.wait(&held, &clock)), BackendErrorKind::Timeout);
+    assert!(time::now() >= extension.deadline());
+
+    extension.record_error(&BackendError::new(BackendErrorKind::Unreachable, "refused"));
+    let finish = std::pin::pin!(extension.finish(&held, async {}));
+    let Poll::Ready(result) = finish.poll(&mut Context::from_waker(Waker::noop())) else {
+        panic!("the timer has ended")
+    };
+    assert_eq!(kind(result), BackendErrorKind::Unreachable);
 }
 
 #[test]

@@ -171,8 +171,9 @@ impl LockGuard {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Lost`] if the lease is lost. [`Error::Backend`] if no renewal was confirmed within the response timeout;
-    /// the lock is held for [`remaining`](Self::remaining) then. [`Error::Config`] for a `ttl` outside 10 ms to 24 days.
+    /// [`Error::Lost`] if the lease is lost. [`Error::Backend`] if no renewal was confirmed within the response timeout,
+    /// plus the timeout of `confirm`; the lock is held for [`remaining`](Self::remaining) then.
+    /// [`Error::Config`] for a `ttl` outside 10 ms to 24 days.
     /// [`Error::Closed`].
     pub fn extend(&self, ttl: Duration) -> Result<Duration, Error> {
         let ttl = Ttl::new(ttl)?;
@@ -181,7 +182,7 @@ impl LockGuard {
         }
         let (worker, now) = (&self.client.lease_worker, self.client.state.clock.now());
         let extension = worker.with_manager(|manager| manager.extend(self.handle, ttl, now));
-        extension.wait(&self.lease)
+        extension.wait(&self.lease, &self.client.state.clock)
     }
 
     /// Ends the guard without releasing the lock, and returns the lease as a value for [`Client::resume`].

@@ -17,6 +17,7 @@ use crate::{
     backend::{self, ConnectionRole},
     client::inner::Inner,
     driver::{self, tracked::Tracked},
+    runtime::Runtime,
 };
 
 /// A held lock. Its lease is renewed in the background, and dropping the guard releases the lock.
@@ -152,8 +153,9 @@ impl LockGuard {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Lost`] if the lease is lost. [`Error::Backend`] if no renewal was confirmed within the response timeout;
-    /// the lock is held for [`remaining`](Self::remaining) then. [`Error::Config`] for a `ttl` outside 10 ms to 24 days.
+    /// [`Error::Lost`] if the lease is lost. [`Error::Backend`] if no renewal was confirmed within the response timeout,
+    /// plus the timeout of `confirm`; the lock is held for [`remaining`](Self::remaining) then.
+    /// [`Error::Config`] for a `ttl` outside 10 ms to 24 days.
     /// [`Error::Closed`].
     ///
     /// # Cancel safety
@@ -165,7 +167,13 @@ impl LockGuard {
         }
         let (worker, now) = (&self.client.lease_worker, self.client.state.clock.now());
         let extension = worker.with_manager(|manager| manager.extend(self.handle, ttl, now));
-        extension.finish(&self.lease).await
+        let clock = &self.client.state.clock;
+        // Without a runtime there is no timer, and the lease manager ends the wait.
+        let timer = Runtime::current().map_or_else(
+            || Box::pin(std::future::pending()) as _,
+            |runtime| runtime.sleep_until_on(clock, extension.deadline()),
+        );
+        Tracked::new(clock, extension.finish(&self.lease, timer)).await
     }
 
     /// Ends the guard without releasing the lock, and returns the lease as a value for [`Client::resume`].

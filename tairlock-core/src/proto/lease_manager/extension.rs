@@ -77,6 +77,8 @@ impl Extensions {
             let waits = std::mem::take(&mut pending.follows_another) || now < pending.gives_up_at;
             if !waits {
                 notices.end_extension(lease, pending.extension.clone(), error.cloned());
+            } else if let Some(error) = error {
+                pending.extension.record_error(error);
             }
             waits
         });
@@ -101,7 +103,9 @@ impl<R: Clone> LeaseManager<R> {
         if managed.lease.is_at_max_hold() {
             return Extension::ended();
         }
-        let extension = Extension::default();
+        let confirm = managed.confirm.map(|confirm| confirm.resolve(managed.ttl.max(ttl)));
+        let for_replicas = confirm.map_or(Duration::ZERO, |confirm| confirm.effective_timeout());
+        let extension = Extension::new(now + self.limit + for_replicas);
         managed.extensions.pending.push(PendingExtension {
             extension: extension.clone(),
             follows_another: managed.in_flight,

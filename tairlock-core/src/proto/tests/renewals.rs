@@ -87,6 +87,16 @@ fn extension_outlasts_errors_for_a_response_timeout() {
     }
 }
 
+#[test]
+fn extension_has_a_response_timeout_and_the_time_of_the_replicas() {
+    let replicas = Confirm::replicas(1).timeout(Duration::from_millis(70));
+    for (confirm, deadline) in [(None, at(1_005)), (Some(replicas), at(1_075))] {
+        let mut kept = Leases::new();
+        let (_, handle) = kept.take_confirmed("a", 60_000, confirm, at(0));
+        assert_eq!(kept.manager.extend(handle, Ttl::DEFAULT, at(5)).deadline(), deadline);
+    }
+}
+
 /// An observer that records renewals, and its own drop.
 #[derive(Debug)]
 struct Recorder(Arc<Mutex<Vec<String>>>);

@@ -244,7 +244,7 @@ impl Guard<'_> {
         let notifier = Arc::new(Notifier(event_listener::Event::new()));
         let (ended, waker) = (notifier.0.listen(), Waker::from(Arc::clone(&notifier)));
         // The future is polled once, to leave its waker: its result would read the system's clock.
-        let mut finish = pin!(extension.finish(&self.lease));
+        let mut finish = pin!(extension.finish(&self.lease, std::future::pending()));
         if extension.error().is_none() {
             assert!(finish.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
             self.client.server.clock.wait(ended, Timestamp::NEVER);
