@@ -202,3 +202,14 @@ fn client_in_smol_inside_tokio_uses_tokio() {
 fn keys(server: &Server) -> u64 {
     redis::cmd("DBSIZE").query(&mut server.cli()).expect("DBSIZE")
 }
+
+#[cfg(feature = "tokio")]
+#[tokio::test(start_paused = true)]
+async fn paused_timers_end_no_wait_for_the_lease_thread() {
+    for _ in 0..20 {
+        let client = Client::in_memory();
+        let guard = client.lock("k").acquire().await.expect("a free lock");
+        guard.extend(Duration::from_secs(60)).await.expect("an extension");
+        assert!(client.close().await);
+    }
+}

@@ -17,6 +17,9 @@ use crate::{
     time::{Clock, Timestamp},
 };
 
+/// The time after the end of its wait in which a call fails if the server is well.
+const PROMPT_FAILURE: Duration = Duration::from_millis(100);
+
 /// The locks of one call that acquires several, with their options.
 ///
 /// The locks are sorted by the bytes of their keys, and each key is there once. Two calls acquire their common locks in the
@@ -83,6 +86,13 @@ impl LockSet {
             LockOptions { wait, hold: HoldLimits { min: None, ..lock.hold }, ..lock }
         };
         remaining.map(rest).collect()
+    }
+
+    /// Returns whether a blocking call that has failed waits for the release of its locks. It does not if a slow server has
+    /// used up the response timeout that a call may add to its wait.
+    #[must_use]
+    pub fn awaits_rollback(&self, began: Timestamp, now: Timestamp) -> bool {
+        self.0.iter().any(|lock| now.since(began).saturating_sub(lock.wait) <= PROMPT_FAILURE)
     }
 
     /// Maps the error of one lock to the error of the set: the wait counts from the beginning of the call.
@@ -247,6 +257,14 @@ mod tests {
         assert_eq!(keys, ["Z", "a", "b"]);
         assert!(matches!(lock_set(&[]), Err(Error::Config(ConfigError::NoKeys))));
         assert!(matches!(lock_set(&["a", ""]), Err(Error::Config(ConfigError::EmptyKey))));
+    }
+
+    #[test]
+    fn rollback_is_awaited_shortly_after_the_wait() {
+        let (all, began) = (lock_set(&["a"]).unwrap(), Timestamp::from_nanos(0));
+        let last = began + all.locks()[0].wait + PROMPT_FAILURE;
+        assert!(all.awaits_rollback(began, last));
+        assert!(!all.awaits_rollback(began, last + Duration::from_nanos(1)));
     }
 
     #[test]

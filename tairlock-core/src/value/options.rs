@@ -174,7 +174,7 @@ macro_rules! __versioned_options {
         /// Sets how long an update may take, its wait in the client's local queue included.
         ///
         /// Defaults to 5 s. Zero is rejected before a command is sent. A server that does not reply can extend an
-        /// update by one response timeout.
+        /// update by one response timeout. A slow server can extend it by two: those of a read and of a write.
         pub fn timeout(self, timeout: ::core::time::Duration) -> Self {
             self.set(|request| request.timeout(timeout))
         }

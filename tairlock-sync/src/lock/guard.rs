@@ -246,6 +246,42 @@ impl LockGuard {
         guards.iter_mut().map(finish).collect()
     }
 
+    /// Releases guards of one client whose outcomes no caller takes, the last one first. If `waits`, and a connection is free,
+    /// that is one round trip. Otherwise the lease manager releases them.
+    pub(crate) fn drop_all(mut guards: Vec<Self>, waits: bool) {
+        // After a fork, the other process holds the locks.
+        guards.retain(|guard| !guard.released && !guard.client.state.is_forked());
+        guards.reverse();
+        let Some(client) = guards.first().map(|guard| Arc::clone(&guard.client)) else { return };
+        let releases = ReleaseBatch::new(guards.iter().map(Self::start_release).collect());
+        let replies = Self::try_send_release(&client, releases, waits);
+        let mut replies = replies.into_iter().flatten();
+        guards.iter_mut().for_each(|guard| guard.finish_drop(replies.next()));
+    }
+
+    /// Sends the release if the caller `waits` for it, and a connection is free.
+    fn try_send_release<M: StateMachine<Channel = ()>>(
+        client: &Inner,
+        release: M,
+        waits: bool,
+    ) -> Option<M::Output> {
+        driver::try_drive_sequential(release, &client.state.clock, |op, timeout| {
+            waits.then(|| client.commands.execute_if_free(op, timeout)).flatten()
+        })
+    }
+
+    /// Ends a release that has no caller. Without a reply, the lease manager sends it.
+    fn finish_drop(&mut self, reply: Option<ReleaseReply>) {
+        self.released = true;
+        if let Some(reply) = reply {
+            _ = self.finish_release(reply);
+        } else {
+            let (lease, handle, now) = (&self.lease, self.handle, self.client.state.clock.now());
+            let worker = &self.client.lease_worker;
+            worker.with_manager(|manager| manager.release_in_background(lease, handle, now));
+        }
+    }
+
     fn send_release<M: StateMachine<Channel = ()>>(client: &Inner, release: M) -> M::Output {
         let clock = &client.state.clock;
         let send = |op: &Op, timeout| client.commands.execute(op, timeout);
@@ -279,22 +315,10 @@ impl Drop for LockGuard {
             return;
         }
         let mut streak = DROPPED.get();
-        let client = Arc::clone(&self.client);
-        let clock = &client.state.clock;
-        let waits = streak.begin(clock.now());
-        let reply = driver::try_drive_sequential(self.start_release(), clock, |op, timeout| {
-            waits.then(|| client.commands.execute_if_free(op, timeout)).flatten()
-        });
-        match reply {
-            // There is no caller for the outcome.
-            Some(reply) => _ = self.finish_release(reply),
-            None => {
-                let (lease, handle, now) = (&self.lease, self.handle, clock.now());
-                let worker = &client.lease_worker;
-                worker.with_manager(|manager| manager.release_in_background(lease, handle, now));
-            }
-        }
-        streak.end(clock.now());
+        let waits = streak.begin(self.client.state.clock.now());
+        let reply = Self::try_send_release(&self.client, self.start_release(), waits);
+        self.finish_drop(reply);
+        streak.end(self.client.state.clock.now());
         DROPPED.set(streak);
     }
 }

@@ -43,6 +43,7 @@ impl LockAll {
     ///
     /// Locks that are free are acquired with one request. During the wait for a busy lock, the call holds those before it, and none
     /// behind it. The wait for each lock counts from the beginning of the call, so that it limits the whole call.
+    /// On a quorum and with `confirm`, each lock takes a request of its own, also after the end of the wait.
     ///
     /// # Errors
     /// As [`Lock::acquire`], for the first lock that was not acquired; those acquired before it are released.
@@ -51,6 +52,7 @@ impl LockAll {
         let (client, all) = self.validate()?;
         let mut guards = Lock::acquire_set(client, all)?;
         if let Some(lost) = guards.iter().find_map(LockGuard::loss) {
+            LockGuard::drop_all(guards, true);
             return Err(lost);
         }
         for (guard, options) in guards.iter_mut().zip(all.locks()) {
@@ -106,7 +108,11 @@ pub(super) fn acquire_set(client: &Arc<Inner>, all: &LockSet) -> Result<Vec<Lock
         } else {
             acquire_next(client, &remaining, &mut guards)
         };
-        acquired.map_err(|error| all.map_error(error, began, clock.now()))?;
+        if let Err(error) = acquired {
+            let now = clock.now();
+            LockGuard::drop_all(guards, all.awaits_rollback(began, now));
+            return Err(all.map_error(error, began, now));
+        }
     }
 }
 
@@ -196,6 +202,6 @@ impl LockGuards {
 /// The last lock is released first. The next caller waits for the first one, and then finds the others free.
 impl Drop for LockGuards {
     fn drop(&mut self) {
-        while self.guards.pop().is_some() {}
+        LockGuard::drop_all(mem::take(&mut self.guards), true);
     }
 }

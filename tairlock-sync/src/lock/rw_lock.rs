@@ -128,7 +128,8 @@ impl WriteGuard {
     /// A guard that shares the lease of an enclosing call ([`RwLock::reentrant`]) changes nothing.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the lease has ended. [`Error::Backend`] if a server or the network failed; the lock is then released.
+    /// [`Error::Lost`] if the lease has ended. [`Error::Backend`] if a server or the network failed; the lock is then released
+    /// in the background.
     pub fn downgrade(self) -> Result<LockGuard, Error> {
         let Self { client, guard } = self;
         if guard.is_shared() {
@@ -136,7 +137,12 @@ impl WriteGuard {
             return Ok(guard);
         }
         let op = downgrade::op(guard.lease(), guard.held().handle.ttl());
-        downgrade::on_reply(guard.lease(), request(&client, op, true)?)?;
+        let reply = request(&client, op, true);
+        if let Err(error) = reply.and_then(|reply| downgrade::on_reply(guard.lease(), reply)) {
+            // The request may have used up the response timeout.
+            LockGuard::drop_all(vec![guard], false);
+            return Err(error);
+        }
         Ok(guard)
     }
 

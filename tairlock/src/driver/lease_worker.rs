@@ -145,7 +145,7 @@ impl LeaseWorker {
                 progress.await;
             }
         };
-        let over = runtime.sleep_until_on(&self.clock, self.clock.now() + timeout);
+        let over = pin!(runtime.sleep_past(&self.clock, self.clock.now() + timeout));
         let idle = pin!(idle);
         let first = Tracked::new(&self.clock, select(idle, over)).await;
         matches!(first, Either::Left(_))

@@ -168,11 +168,13 @@ impl LockGuard {
         let (worker, now) = (&self.client.lease_worker, self.client.state.clock.now());
         let extension = worker.with_manager(|manager| manager.extend(self.handle, ttl, now));
         let clock = &self.client.state.clock;
-        // Without a runtime there is no timer, and the lease manager ends the wait.
-        let timer = Runtime::current().map_or_else(
-            || Box::pin(std::future::pending()) as _,
-            |runtime| runtime.sleep_until_on(clock, extension.deadline()),
-        );
+        let timer = async {
+            match Runtime::current() {
+                Some(runtime) => runtime.sleep_past(clock, extension.deadline()).await,
+                // The lease manager ends the wait.
+                None => std::future::pending().await,
+            }
+        };
         Tracked::new(clock, extension.finish(&self.lease, timer)).await
     }
 

@@ -65,6 +65,13 @@ impl Runtime {
         clock.sleep_until(at, |at| self.sleep_until(at))
     }
 
+    /// Sleeps until `clock` has reached `at`. A paused tokio ends its timers early, as soon as only other threads have work.
+    pub(crate) async fn sleep_past(self, clock: &Clock, at: Timestamp) {
+        while clock.now() < at {
+            self.sleep_until_on(clock, at).await;
+        }
+    }
+
     pub(crate) fn sleep(self, duration: Duration) -> BoxFuture<'static, ()> {
         match self {
             #[cfg(feature = "tokio")]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tairlock::Client;
-use tairlock_tests::Server;
+use tairlock_tests::{Proxy, Server, proxy::Fault};
 use tairlock_tower::{
     Idempotency, OnIncomplete, Rejection,
     idempotency::{Admission, Completion, Execution, Fingerprint, StoredResponse},
@@ -147,6 +147,20 @@ async fn response_is_recorded_although_the_server_lost_its_record() {
     let idempotency = process(&server, OnIncomplete::Reject).await;
     let execution = begin(&idempotency).await;
     command(&server, &["DEL", KEY]);
+    complete(execution, b"receipt").await.expect("no other execution began");
+    let Ok(Admission::Replay(stored)) = admit(&idempotency).await else { panic!("no replay") };
+    assert_eq!(stored, response(b"receipt"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn response_is_recorded_although_a_failover_broke_its_write() {
+    let server = start_server();
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let idempotency = Idempotency::new(Client::connect(proxy.url()).await.expect("a client"));
+    let mut execution = begin(&idempotency).await;
+    execution.begin().await.expect("the record is its own");
+    command(&server, &["DEL", KEY]);
+    proxy.once("EVALSHA", Fault::LoseRequest);
     complete(execution, b"receipt").await.expect("no other execution began");
     let Ok(Admission::Replay(stored)) = admit(&idempotency).await else { panic!("no replay") };
     assert_eq!(stored, response(b"receipt"));

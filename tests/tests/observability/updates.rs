@@ -48,11 +48,11 @@ async fn updates_are_counted() {
         .unwrap();
     assert_eq!((updated("stock", "committed"), cost("stock")), (2.0, (3.0, 1.0)));
 
-    let given_up = value.update(|_| Err::<(), _>(Error::Closed)).await;
-    assert!(given_up.is_err());
+    let refused = value.update(|_| Err::<(), _>(Error::Closed)).await;
+    assert!(refused.is_err());
     value.update(|_| Ok::<_, Error>(())).await.unwrap();
     let ends = ["committed", "unchanged", "given_up"].map(|end| updated("stock", end));
-    assert_eq!(ends.iter().sum::<f64>(), 4.0, "{ends:?}");
+    assert_eq!(ends, [2.0, 2.0, 0.0]);
 
     let absent = own.versioned::<u32>("nothing").name("nothing");
     assert!(matches!(absent.update(|_| Ok::<_, Error>(())).await, Err(Error::NotFound { .. })));

@@ -217,29 +217,27 @@ impl Execution {
         self.replace(Some(&self.begun), done.as_ref()).await
     }
 
-    /// Stores `new` if the record is `old`, or is gone. Returns `false` if another execution has written it.
+    /// Stores `new` if the record is `old` or `new`, or is gone. Returns `false` if another execution has written it.
     ///
     /// Records are compared, not versions: a server that loses writes in a failover issues their versions again.
     async fn replace(&self, old: Option<&Record>, new: Option<&Record>) -> Result<bool, Error> {
-        let is_foreign = |stored: Option<&Record>| stored.is_some() && stored != old;
-        let replaced = self.record.update_option(|stored| {
-            if is_foreign(stored.as_ref()) {
-                return Err(NotReplaced::Foreign);
-            }
-            *stored = new.cloned();
-            Ok(())
-        });
-        match replaced.await {
+        let replace = || {
+            self.record.update_option(|stored| {
+                if stored.is_some() && ![old, new].contains(&stored.as_ref()) {
+                    return Err(NotReplaced::Foreign);
+                }
+                *stored = new.cloned();
+                Ok(())
+            })
+        };
+        let mut replaced = replace().await;
+        // No other execution writes the same record, so a second write does no harm.
+        if let Err(NotReplaced::Failed(Error::MaybeCommitted { .. })) = replaced {
+            replaced = replace().await;
+        }
+        match replaced {
             Ok(()) => Ok(true),
             Err(NotReplaced::Foreign) => Ok(false),
-            Err(NotReplaced::Failed(error @ Error::MaybeCommitted { .. })) => {
-                let stored = self.record.read().await?.map(|snapshot| snapshot.value);
-                match stored.as_ref() {
-                    stored if stored == new => Ok(true),
-                    stored if is_foreign(stored) => Ok(false),
-                    _ => Err(error),
-                }
-            }
             Err(NotReplaced::Failed(error)) => Err(error),
         }
     }

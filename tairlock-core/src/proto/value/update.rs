@@ -160,8 +160,8 @@ impl Update {
             }
             match self.entry.with_queue(|queue| self.progress.advance(queue, now, waker)) {
                 Advance::Retry => {}
-                Advance::Alone => {
-                    let entry = CacheEntry::unshared(self.entry.key(), CachedValue::Unknown);
+                Advance::Alone(known) => {
+                    let entry = CacheEntry::unshared(self.entry.key(), known);
                     self.entry = Arc::new(entry);
                 }
                 Advance::Compute(copy) => return UpdatePoll::Done(UpdateStep::Compute(copy)),
@@ -202,8 +202,8 @@ impl Update {
 enum Advance {
     /// The state has changed, and another look is needed.
     Retry,
-    /// The update goes on in a queue of its own.
-    Alone,
+    /// The update goes on in a queue of its own, which knows this content.
+    Alone(CachedValue),
     Compute(Option<Arc<[u8]>>),
     End(UpdateStep),
     Wait(Timestamp),
@@ -264,7 +264,7 @@ impl Progress {
                     return Advance::Retry;
                 };
                 self.state = State::Joined { is_change, outcome };
-                self.takeover_at(queue, caller)
+                self.next_look(queue, caller)
             }
             State::Joined { is_change, outcome } => {
                 let is_over = outcome.get().is_some();
@@ -272,8 +272,12 @@ impl Progress {
                 if is_over {
                     return Advance::Retry;
                 }
+                if now >= self.deadline && queue.is_behind_a_request(caller.sequence) {
+                    queue.discard_open();
+                    return Advance::Retry;
+                }
                 queue.set_waker(caller.sequence, waker);
-                self.takeover_at(queue, caller)
+                self.next_look(queue, caller)
             }
             state @ (State::Computing { .. } | State::Finished) => {
                 self.state = state;
@@ -283,8 +287,12 @@ impl Progress {
         queue.appoint(&caller, now).map_or(Advance::Wait(wakeup_at), Advance::Commit)
     }
 
-    /// Returns the time at which the update looks for a new committer. A blocking one always has a timer.
-    fn takeover_at(&self, queue: &UpdateQueue, caller: Caller) -> Timestamp {
+    /// Returns the time at which the update looks for a new committer, or at its deadline. A blocking one always has a timer.
+    fn next_look(&self, queue: &UpdateQueue, caller: Caller) -> Timestamp {
+        if self.deadline < queue.takeover_at() && queue.is_behind_a_request(caller.sequence) {
+            // The commit may not be polled before its request has ended.
+            return self.deadline;
+        }
         // A commit in the future of another caller stops if that is not polled, and so may the first of the group.
         let is_certain = self.options.scope == CommitScope::All && queue.committer.owner.is_none();
         if !is_certain || queue.is_first_of_group(caller.sequence) {
@@ -316,9 +324,10 @@ impl Progress {
                 return Advance::End(UpdateStep::Failed(Operation::Write, failure.error.clone()));
             }
             // The server responds, or nothing is known of it: the update makes one attempt, which depends on no other.
+            let known = queue.settled_for(caller.sequence);
             queue.leave(caller.sequence);
             (self.is_alone, self.caller) = (true, None);
-            return Advance::Alone;
+            return Advance::Alone(known);
         }
         match queue.take_turn(caller, self.turn, now, waker) {
             Ok(WorkingBytes { bytes, generation }) => {

@@ -1,6 +1,7 @@
 //! Faults that a hunt has found on real servers: one file each, named by its symptom.
 
 mod acquire_fails_with_listener_error;
+mod call_waits_for_each_release;
 mod extension_returns_late;
 mod lasting_error_after_limit_of_clients;
 mod lease_lost_beside_open_connection;

@@ -282,6 +282,37 @@ fn late_update_makes_one_attempt_of_its_own() {
 }
 
 #[test]
+fn update_behind_a_silent_write_looks_after_its_own_time() {
+    let mut server = server();
+    let mut client = Client::new(&mut server);
+    let brief = request().timeout(ms(5)).unwrap();
+    let [mut ahead, mut late] = [request(), brief].map(|request| client.update(&request));
+    client.append(&mut ahead, "a", at(0));
+    // A blocking commit is not polled during its request.
+    let mut blocked = client.commit.take().expect("a commit");
+    assert!(matches!(blocked.poll(at(0)), Step::Send { .. }));
+    client.append(&mut late, "l", at(0));
+    assert_eq!(client.poll(&mut late, at(4)).unwrap_err(), at(5));
+    assert!(client.commit.is_none());
+    assert!(client.poll(&mut late, at(5)).is_err());
+    client.commit(&mut server, at(5));
+    assert_eq!(client.append(&mut late, "l", at(5)), "-", "it tries on its own");
+}
+
+#[test]
+fn update_that_is_late_after_its_read_does_not_read_again() {
+    let mut server = server();
+    let mut client = Client { entry: entry(Unknown), commit: None };
+    let mut late = client.update(&request().timeout(ms(5)).unwrap());
+    assert!(client.poll(&mut late, at(0)).is_err());
+    client.commit(&mut server, at(0));
+    client.append(&mut late, "l", at(9));
+    client.commit(&mut server, at(9));
+    assert!(client.is_committed(&mut late));
+    assert_eq!(server.sent_ops.len(), 2);
+}
+
+#[test]
 fn update_leaves_the_copy_if_the_write_ahead_takes_too_long() {
     let mut server = server();
     let mut client = Client::new(&mut server);

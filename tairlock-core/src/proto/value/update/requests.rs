@@ -4,7 +4,7 @@ use std::{mem, sync::Arc};
 
 use super::{
     flight::{Flight, Sender},
-    group::{Caller, Group, GroupOutcome},
+    group::{Caller, Group, GroupOutcome, Member},
     queue::{Failure, MAX_DELAY, UpdateQueue},
 };
 use crate::{
@@ -19,6 +19,19 @@ use crate::{
 };
 
 impl UpdateQueue {
+    /// Returns whether the change of an update waits for the request of others.
+    pub(super) fn is_behind_a_request(&self, sequence: u64) -> bool {
+        let is_own = |member: &Member| member.caller.sequence == sequence;
+        self.flight.is_some() && self.open.members.iter().any(is_own)
+    }
+
+    /// Returns the content if the server has confirmed it since an update began, and no change is under way.
+    pub(super) fn settled_for(&self, sequence: u64) -> CachedValue {
+        let is_settled =
+            sequence < self.confirmed_for && self.flight.is_none() && self.open.is_empty();
+        if is_settled { self.known.clone() } else { CachedValue::Unknown }
+    }
+
     /// Discards the changes that wait for the request under way, and puts the updates back into the queue.
     pub(super) fn discard_open(&mut self) {
         let open = mem::take(&mut self.open);
