@@ -8,6 +8,7 @@ pub mod fence;
 pub mod holder;
 mod holder_watch;
 pub mod holders;
+mod isolated_waker;
 pub mod notice;
 pub mod observer;
 pub mod outcome;
@@ -191,7 +192,8 @@ impl Lease {
             if let Some(reason) = self.loss() {
                 return Poll::Ready(reason);
             }
-            ready!(Pin::new(listener).poll(cx));
+            let waker = isolated_waker::isolate(cx.waker());
+            ready!(Pin::new(listener).poll(&mut Context::from_waker(&waker)));
             *registration = None;
         }
     }

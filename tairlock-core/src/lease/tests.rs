@@ -1,5 +1,10 @@
 //! Tests of a lease's states.
 
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    task::Wake,
+};
+
 use super::{extension::Extension, *};
 use crate::{
     BackendErrorKind, Error, Permits,
@@ -172,4 +177,31 @@ fn detached_lease_has_the_fence_and_the_wall_time() {
     assert_eq!(detached.fence(), Some(7));
     // The wall clock may be set meanwhile.
     assert!(detached.detached_at.abs_diff(time::unix_micros() / 1_000) < 24 * 3_600_000);
+}
+
+#[test]
+fn waker_that_panics_hides_the_loss_from_no_other_task() {
+    struct Task {
+        panics: bool,
+        is_woken: AtomicBool,
+    }
+    impl Wake for Task {
+        fn wake(self: Arc<Self>) {
+            self.is_woken.store(true, Ordering::Relaxed);
+            assert!(!self.panics, "on purpose");
+        }
+    }
+    let held = lease(Timestamp::NEVER);
+    let tasks =
+        [true, false, false].map(|panics| Arc::new(Task { panics, is_woken: false.into() }));
+    let [first, second, holder] = tasks.clone().map(Waker::from);
+    let mut listeners = [None, None];
+    for (listener, waker) in listeners.iter_mut().zip([first, second]) {
+        assert!(held.poll_lost(listener, &mut Context::from_waker(&waker)).is_pending());
+    }
+    assert!(held.watch(&mut Context::from_waker(&holder)).is_pending());
+    let mut notices = Notices::default();
+    held.mark_lost(LossReason::KeyMissing, &mut notices);
+    notices.deliver();
+    assert_eq!(tasks.map(|task| task.is_woken.load(Ordering::Relaxed)), [true; 3]);
 }
