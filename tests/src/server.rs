@@ -271,7 +271,7 @@ fn start(
         command.args(["--tls-port", &port.to_string()]);
     }
     command.current_dir(dir.path()).stdin(Stdio::null()).stderr(Stdio::null());
-    command.stdout(Stdio::piped());
+    command.envs(config.environment.iter().cloned()).stdout(Stdio::piped());
     let mut child = process::spawn(command)?;
     let output = child.stdout.take().ok_or_else(|| io::Error::other("no pipe"))?;
     let started = journal.follow(output, HANG_TIMEOUT);

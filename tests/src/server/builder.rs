@@ -1,5 +1,6 @@
 //! How a server is to be started.
 
+use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -19,6 +20,7 @@ pub struct Builder {
     settings: Vec<Vec<String>>,
     modules: Vec<PathBuf>,
     sentinel: bool,
+    pub(super) environment: Vec<(&'static str, OsString)>,
     pub(crate) password: Option<String>,
     pub(super) unix_socket: bool,
     tls: Option<Certificates>,
@@ -32,6 +34,7 @@ impl Builder {
             settings: Vec::new(),
             modules: Vec::new(),
             sentinel: false,
+            environment: Vec::new(),
             password: None,
             unix_socket: false,
             tls: None,
@@ -73,6 +76,12 @@ impl Builder {
     pub fn tls_cluster(mut self, certificates: &Certificates) -> Self {
         self.tls_cluster = true;
         self.tls(certificates).config(["tls-cluster", "yes"]).config(["tls-replication", "yes"])
+    }
+
+    /// A variable of the server's environment.
+    pub fn env(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
+        self.environment.push((name, value.into()));
+        self
     }
 
     /// A module to load.

@@ -4,6 +4,7 @@
 //! the whole history.
 
 mod check;
+mod clock;
 mod history;
 mod nemesis;
 mod plan;

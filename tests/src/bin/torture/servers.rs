@@ -10,7 +10,10 @@ use tairlock_tests::{
     test_server::Endpoint,
 };
 
-use crate::plan::{Deployment, Round};
+use crate::{
+    clock::ServerClock,
+    plan::{Deployment, Round},
+};
 
 /// The addresses that clients connect to.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -49,11 +52,14 @@ pub(crate) struct Servers {
     pub(crate) deployment: Deployment,
     query: &'static str,
     running: Running,
+    /// The clocks of the servers; none if one can replace another, which needs clocks that agree.
+    pub(crate) clocks: Vec<ServerClock>,
 }
 
 impl Servers {
     pub(crate) fn start(round: &Round) -> Result<Self, Error> {
         let start = round.server.1;
+        let mut clocks = Vec::new();
         let running = match round.deployment {
             Deployment::Cluster => Running::Cluster(Cluster::proxied(start)?),
             Deployment::Sentinels => Running::Sentinels(Sentinels::start(start, 1)?),
@@ -63,7 +69,13 @@ impl Servers {
                     Deployment::Replicas => (2, 1),
                     _ => (1, 1),
                 };
-                let servers = (0..count).map(|_| start().start()).collect::<Result<Vec<_>, _>>()?;
+                if deployment != Deployment::Replicas {
+                    clocks = (0..count).map(|_| ServerClock::new()).collect::<Result<_, _>>()?;
+                }
+                let builder =
+                    |at: usize| clocks.get(at).map_or_else(start, |clock| clock.attach(start()));
+                let servers =
+                    (0..count).map(|at| builder(at).start()).collect::<Result<Vec<_>, _>>()?;
                 let proxies =
                     servers.iter().take(proxied).map(|server| Proxy::start(server.addr()));
                 let proxies = proxies.collect::<Result<Vec<_>, _>>()?;
@@ -71,7 +83,7 @@ impl Servers {
             }
         };
         let query = if round.resp3 { "?protocol=resp3" } else { "" };
-        let servers = Self { deployment: round.deployment, query, running };
+        let servers = Self { deployment: round.deployment, query, running, clocks };
         servers.await_whole()?;
         Ok(servers)
     }

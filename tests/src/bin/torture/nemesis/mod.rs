@@ -26,6 +26,8 @@ enum Repair {
     Config(usize, Box<Connection>, &'static str, String),
     /// Ends all faults of a proxy.
     Heal(usize),
+    /// A clock that was set back has reached its old time. Fences would not increase after a restart before that.
+    ClockCaughtUp,
 }
 
 type Inject = fn(&mut Nemesis) -> Result<(), Error>;
@@ -56,6 +58,8 @@ const FAULTS: &[Inject] = &[
     Nemesis::kill_server,
     Nemesis::fail_over,
     Nemesis::move_slot,
+    Nemesis::step_clock,
+    Nemesis::repeat_messages,
 ];
 
 /// Injects faults into the servers and processes of a round.
@@ -118,6 +122,7 @@ impl Nemesis {
                     }
                 }
                 Repair::Heal(at) => self.servers.proxies()[at].heal(),
+                Repair::ClockCaughtUp => {}
             }
         }
         Ok(())

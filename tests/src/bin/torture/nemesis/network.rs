@@ -6,6 +6,10 @@ use redis::cmd;
 use tairlock_tests::{deployment::Error, proxy::Fault};
 
 use super::{Nemesis, Repair};
+use crate::{
+    history::{now, span},
+    plan::Deployment,
+};
 
 impl Nemesis {
     /// Picks a proxy; `None` where clients connect to the servers themselves.
@@ -32,6 +36,35 @@ impl Nemesis {
         proxy.once(words, fault);
         // The record of commands would grow without end.
         proxy.clear();
+        Ok(())
+    }
+
+    /// Messages to waiters arrive a second time, after their hand-over may have ended.
+    pub(super) fn repeat_messages(&mut self) -> Result<(), Error> {
+        let Some(at) = self.pick_responsive_server() else { return Ok(()) };
+        // No pattern matches the sharded channels of a cluster.
+        if matches!(self.servers.deployment, Deployment::Cluster | Deployment::Quorum) {
+            return Ok(());
+        }
+        let server = &self.servers.servers()[at];
+        let (mut listener, mut messages) = (server.cli(), Vec::new());
+        let mut subscription = listener.as_pubsub();
+        subscription.psubscribe("*tairlock:client:*")?;
+        subscription.set_read_timeout(Some(Duration::from_millis(50)))?;
+        let until = now() + span(Duration::from_millis(100));
+        while let (true, Ok(message)) = (now() < until, subscription.get_message()) {
+            messages.push(message);
+        }
+        drop(subscription);
+        for message in &messages {
+            cmd("PUBLISH")
+                .arg(message.get_channel_name())
+                .arg(message.get_payload_bytes())
+                .exec(&mut server.cli())?;
+        }
+        if !messages.is_empty() {
+            self.record("messages repeated", format!("server {at}, {}", messages.len()));
+        }
         Ok(())
     }
 
@@ -124,7 +157,13 @@ impl Nemesis {
     /// Picks a server that would respond now; `None` if one is in trouble already.
     pub(super) fn pick_responsive_server(&mut self) -> Option<usize> {
         let is_in_trouble = self.repairs.iter().any(|(_, repair)| {
-            matches!(repair, Repair::ResumeServer(_) | Repair::StartServer(_) | Repair::Config(..))
+            matches!(
+                repair,
+                Repair::ResumeServer(_)
+                    | Repair::StartServer(_)
+                    | Repair::Config(..)
+                    | Repair::ClockCaughtUp
+            )
         });
         let count = self.servers.servers().len();
         (!is_in_trouble).then(|| self.random.below(count))

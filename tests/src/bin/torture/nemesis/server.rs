@@ -12,6 +12,9 @@ use crate::{
     worker::SHARED_KEYS,
 };
 
+/// The time after which a server has noticed a step of its clock.
+const CLOCK_LAG: Duration = Duration::from_millis(100);
+
 impl Nemesis {
     /// A server process is stopped for a while: connections stay open, and nothing is answered.
     pub(super) fn freeze_server(&mut self) -> Result<(), Error> {
@@ -71,6 +74,28 @@ impl Nemesis {
         let key = self.random.pick(SHARED_KEYS);
         self.record("slot moved", format!("that of {key}"));
         self.servers.move_slot_of(key, self.random.ms(0, 500)).map(drop)
+    }
+
+    /// A server's clock is set forward, which ends keys early, or back.
+    pub(super) fn step_clock(&mut self) -> Result<(), Error> {
+        let Some(at) = self.pick_responsive_server() else { return Ok(()) };
+        if at >= self.servers.clocks.len() {
+            return Ok(());
+        }
+        let is_forward = self.random.chance(500);
+        let (since, step) = (now(), self.random.ms(1, if is_forward { 4_000 } else { 500 }));
+        let nanos = span(step).cast_signed();
+        self.servers.clocks[at].step(if is_forward { nanos } else { -nanos })?;
+        if is_forward {
+            self.record("clock set forward", format!("server {at} by {step:?}"));
+            // Some servers read the time of day only now and then.
+            thread::park_timeout(CLOCK_LAG);
+            self.record_data_loss(since, None, false);
+        } else {
+            self.record("clock set back", format!("server {at} by {step:?}"));
+            self.repair_after(step + CLOCK_LAG, Repair::ClockCaughtUp);
+        }
+        Ok(())
     }
 
     pub(super) fn flush_scripts(&mut self) -> Result<(), Error> {

@@ -24,7 +24,7 @@ const READERS: u32 = u32::MAX;
 
 pub(super) struct Caller<'a> {
     pub(super) job: &'a Job,
-    pub(super) journal: &'a Journal,
+    pub(super) journal: &'static Journal,
     pub(super) driver: &'a dyn Driver,
     /// The caller uses the first. The second goes on with leases of the first.
     pub(super) clients: [Box<dyn TestClient>; 2],

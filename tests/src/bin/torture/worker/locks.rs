@@ -1,6 +1,12 @@
 //! Locks of every kind: callers acquire, hold and release them.
 
-use std::{task::Waker, thread, time::Duration};
+use std::{
+    pin::pin,
+    sync::Arc,
+    task::{Context, Wake, Waker},
+    thread,
+    time::Duration,
+};
 
 use tairlock_tests::driver::{ElectionOptions, LockOptions, Part};
 
@@ -8,7 +14,20 @@ use super::{
     MAX_TTL,
     caller::{Caller, Reliance},
 };
-use crate::history::{Action, Event, Outcome, now, span};
+use crate::history::{Action, Event, Journal, Outcome, now, span};
+
+/// A waker that panics, on whichever thread reports the end of a lease.
+struct PanickingWaker(&'static Journal);
+
+impl Wake for PanickingWaker {
+    fn wake(self: Arc<Self>) {
+        // A second panic would end the process, whoever catches the first.
+        if !thread::panicking() {
+            self.0.record(0, Event::fault("waker panics", ""));
+            panic!("on purpose");
+        }
+    }
+}
 
 impl Caller<'_> {
     fn options(&mut self, key: &str) -> LockOptions {
@@ -23,6 +42,12 @@ impl Caller<'_> {
         // Mostly short. Sometimes for several renewals, and sometimes beyond the end of a lease without renewal.
         let duration =
             if self.random.chance(30) { self.random.ms(0, 2_500) } else { self.random.ms(0, 20) };
+        let lease = held.guard().lease().clone();
+        let mut lost = pin!(lease.lost());
+        if self.random.chance(100) {
+            let waker = Waker::from(Arc::new(PanickingWaker(self.journal)));
+            _ = lost.as_mut().poll(&mut Context::from_waker(&waker));
+        }
         held.rely_for(duration);
         if self.random.chance(50) {
             let call = self.journal.begin(Action::Extend, &held.key, self.limit(Duration::ZERO));
