@@ -1,6 +1,7 @@
 //! The benchmark of tairlock beside the bare commands and other lock libraries.
 
 mod held;
+mod instructions;
 mod report;
 mod round;
 mod scenario;
@@ -35,6 +36,12 @@ struct Arguments {
     /// Writes the Markdown, the same figures as JSON, and charts into this folder.
     #[arg(long, value_name = "FOLDER")]
     save: Option<PathBuf>,
+    /// Counts the instructions of a call with valgrind, and measures no time.
+    #[arg(long, conflicts_with = "save")]
+    instructions: bool,
+    /// The job of a process that valgrind runs.
+    #[arg(long, hide = true)]
+    call: Option<String>,
     /// The job of a process that this program has started.
     #[arg(long, hide = true)]
     hold: Option<String>,
@@ -46,16 +53,24 @@ async fn main() -> Result<()> {
     if let Some(job) = &arguments.hold {
         return held::hold(serde_json::from_str(job)?).await;
     }
+    if let Some(job) = &arguments.call {
+        return instructions::call(serde_json::from_str(job)?).await;
+    }
     let matches = |name: &str, texts: &[String]| {
         texts.is_empty() || texts.iter().any(|text| name.contains(text))
     };
-    let mut report = Report::new()?;
-    for mut scenario in scenario::all() {
+    let mut scenarios = scenario::all();
+    scenarios.retain_mut(|scenario| {
         scenario.subjects.retain(|subject| matches(subject.name(), &arguments.subject));
-        if matches(&scenario.title, &arguments.only) && !scenario.subjects.is_empty() {
-            eprintln!("{}", scenario.title);
-            report.comparisons.push(compare(&scenario, &arguments).await?);
-        }
+        matches(&scenario.title, &arguments.only) && !scenario.subjects.is_empty()
+    });
+    if arguments.instructions {
+        return instructions::print(&scenarios);
+    }
+    let mut report = Report::new()?;
+    for scenario in &scenarios {
+        eprintln!("{}", scenario.title);
+        report.comparisons.push(compare(scenario, &arguments).await?);
     }
     if matches(held::TITLE, &arguments.only) {
         report.held = held::measure(|subject| matches(subject.name(), &arguments.subject))?;

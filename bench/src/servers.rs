@@ -44,7 +44,7 @@ impl Servers {
             if kind == Kind::TairString {
                 command.arg("--loadmodule").arg(path("TAIRLOCK_TAIRSTRING_MODULE")?);
             }
-            let process = command.stdout(Stdio::null()).spawn();
+            let process = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
             servers.processes.push(process.with_context(|| format!("cannot start {program}"))?);
             servers.urls.push(format!("redis://127.0.0.1:{port}/"));
         }

@@ -17,9 +17,6 @@ use crate::{
     time::{Clock, Timestamp},
 };
 
-/// The time after the end of its wait in which a call fails if the server is well.
-const PROMPT_FAILURE: Duration = Duration::from_millis(100);
-
 /// The locks of one call that acquires several, with their options.
 ///
 /// The locks are sorted by the bytes of their keys, and each key is there once. Two calls acquire their common locks in the
@@ -88,11 +85,13 @@ impl LockSet {
         remaining.map(rest).collect()
     }
 
-    /// Returns whether a blocking call that has failed waits for the release of its locks. It does not if a slow server has
-    /// used up the response timeout that a call may add to its wait.
+    /// Returns how long a blocking call that has failed waits for the release of its locks: for the rest of the `response` timeout
+    /// that a call may add to its wait. A server that has used more than half of it is too slow for that.
     #[must_use]
-    pub fn awaits_rollback(&self, began: Timestamp, now: Timestamp) -> bool {
-        self.0.iter().any(|lock| now.since(began).saturating_sub(lock.wait) <= PROMPT_FAILURE)
+    pub fn rollback_time(&self, began: Timestamp, response: Duration, now: Timestamp) -> Duration {
+        let wait = self.0.iter().map(|lock| lock.wait).max().unwrap_or_default();
+        let left = response.saturating_sub(now.since(began).saturating_sub(wait));
+        if left >= response / 2 { left } else { Duration::ZERO }
     }
 
     /// Maps the error of one lock to the error of the set: the wait counts from the beginning of the call.
@@ -260,11 +259,13 @@ mod tests {
     }
 
     #[test]
-    fn rollback_is_awaited_shortly_after_the_wait() {
+    fn rollback_has_the_rest_of_the_response_timeout() {
         let (all, began) = (lock_set(&["a"]).unwrap(), Timestamp::from_nanos(0));
-        let last = began + all.locks()[0].wait + PROMPT_FAILURE;
-        assert!(all.awaits_rollback(began, last));
-        assert!(!all.awaits_rollback(began, last + Duration::from_nanos(1)));
+        let ms = Duration::from_millis;
+        for (late, left) in [(0, 1_000), (120, 880), (500, 500), (501, 0)] {
+            let now = began + all.locks()[0].wait + ms(late);
+            assert_eq!(all.rollback_time(began, ms(1_000), now), ms(left));
+        }
     }
 
     #[test]

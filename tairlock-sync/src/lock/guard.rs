@@ -27,6 +27,14 @@ pub(super) fn end_drop_streak() {
     DROPPED.set(DropStreak::new());
 }
 
+/// Runs a drop, with the time that it may wait for the server: `limit`, or none if this thread has waited for many in a row.
+fn in_drop_streak(client: &Inner, limit: Duration, release: impl FnOnce(Duration)) {
+    let (clock, mut streak) = (&client.state.clock, DROPPED.get());
+    release(if streak.begin(clock.now()) { limit } else { Duration::ZERO });
+    streak.end(clock.now());
+    DROPPED.set(streak);
+}
+
 /// A held lock. Its lease is renewed in the background, and dropping the guard releases the lock.
 ///
 /// The lease can be lost while the guard lives, for example if the process is paused or the server loses its data. Then
@@ -246,27 +254,30 @@ impl LockGuard {
         guards.iter_mut().map(finish).collect()
     }
 
-    /// Releases guards of one client whose outcomes no caller takes, the last one first. If `waits`, and a connection is free,
-    /// that is one round trip. Otherwise the lease manager releases them.
-    pub(crate) fn drop_all(mut guards: Vec<Self>, waits: bool) {
+    /// Releases guards of one client whose outcomes no caller takes, the last one first. That is one round trip of at most
+    /// `limit`, as for a single guard. With no time for it, the lease manager releases them.
+    pub(crate) fn drop_all(mut guards: Vec<Self>, limit: Duration) {
         // After a fork, the other process holds the locks.
         guards.retain(|guard| !guard.released && !guard.client.state.is_forked());
         guards.reverse();
         let Some(client) = guards.first().map(|guard| Arc::clone(&guard.client)) else { return };
-        let releases = ReleaseBatch::new(guards.iter().map(Self::start_release).collect());
-        let replies = Self::try_send_release(&client, releases, waits);
-        let mut replies = replies.into_iter().flatten();
-        guards.iter_mut().for_each(|guard| guard.finish_drop(replies.next()));
+        in_drop_streak(&client, limit, |limit| {
+            let releases = ReleaseBatch::new(guards.iter().map(Self::start_release).collect());
+            let replies = Self::try_send_release(&client, releases, limit);
+            let mut replies = replies.into_iter().flatten();
+            guards.iter_mut().for_each(|guard| guard.finish_drop(replies.next()));
+        });
     }
 
-    /// Sends the release if the caller `waits` for it, and a connection is free.
+    /// Sends the release if there is time, and a free connection.
     fn try_send_release<M: StateMachine<Channel = ()>>(
         client: &Inner,
         release: M,
-        waits: bool,
+        limit: Duration,
     ) -> Option<M::Output> {
         driver::try_drive_sequential(release, &client.state.clock, |op, timeout| {
-            waits.then(|| client.commands.execute_if_free(op, timeout)).flatten()
+            let send = || client.commands.execute_if_free(op, timeout.min(limit));
+            (!limit.is_zero()).then(send).flatten()
         })
     }
 
@@ -314,11 +325,10 @@ impl Drop for LockGuard {
         if self.released || self.client.state.is_forked() {
             return;
         }
-        let mut streak = DROPPED.get();
-        let waits = streak.begin(self.client.state.clock.now());
-        let reply = Self::try_send_release(&self.client, self.start_release(), waits);
-        self.finish_drop(reply);
-        streak.end(self.client.state.clock.now());
-        DROPPED.set(streak);
+        let client = Arc::clone(&self.client);
+        in_drop_streak(&client, Duration::MAX, |limit| {
+            let reply = Self::try_send_release(&client, self.start_release(), limit);
+            self.finish_drop(reply);
+        });
     }
 }

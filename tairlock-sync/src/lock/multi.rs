@@ -52,7 +52,7 @@ impl LockAll {
         let (client, all) = self.validate()?;
         let mut guards = Lock::acquire_set(client, all)?;
         if let Some(lost) = guards.iter().find_map(LockGuard::loss) {
-            LockGuard::drop_all(guards, true);
+            LockGuard::drop_all(guards, Duration::MAX);
             return Err(lost);
         }
         for (guard, options) in guards.iter_mut().zip(all.locks()) {
@@ -110,7 +110,8 @@ pub(super) fn acquire_set(client: &Arc<Inner>, all: &LockSet) -> Result<Vec<Lock
         };
         if let Err(error) = acquired {
             let now = clock.now();
-            LockGuard::drop_all(guards, all.awaits_rollback(began, now));
+            let limit = all.rollback_time(began, client.state.timeouts.response, now);
+            LockGuard::drop_all(guards, limit);
             return Err(all.map_error(error, began, now));
         }
     }
@@ -202,6 +203,6 @@ impl LockGuards {
 /// The last lock is released first. The next caller waits for the first one, and then finds the others free.
 impl Drop for LockGuards {
     fn drop(&mut self) {
-        LockGuard::drop_all(mem::take(&mut self.guards), true);
+        LockGuard::drop_all(mem::take(&mut self.guards), Duration::MAX);
     }
 }

@@ -1,7 +1,7 @@
 //! [`RwLock`]: a lock with one writer or many readers.
 // Made of `tairlock/src/lock/rw_lock.rs` by `tests/tests/tidy/twins.rs`: edit it there.
 
-use std::{ops::Deref, sync::Arc};
+use std::{ops::Deref, sync::Arc, time::Duration};
 
 use tairlock_core::{
     lease::{downgrade, holders::Holders},
@@ -140,7 +140,7 @@ impl WriteGuard {
         let reply = request(&client, op, true);
         if let Err(error) = reply.and_then(|reply| downgrade::on_reply(guard.lease(), reply)) {
             // The request may have used up the response timeout.
-            LockGuard::drop_all(vec![guard], false);
+            LockGuard::drop_all(vec![guard], Duration::ZERO);
             return Err(error);
         }
         Ok(guard)

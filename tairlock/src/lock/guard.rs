@@ -224,6 +224,11 @@ impl LockGuard {
         self.finish_release(reply)
     }
 
+    /// Drops guards, the last one first. Only blocking code waits for their releases, for at most `limit`.
+    pub(crate) fn drop_all(guards: Vec<Self>, _limit: Duration) {
+        guards.into_iter().rev().for_each(drop);
+    }
+
     /// Releases several locks of one client with one request. Returns the results in the order of the guards.
     pub(crate) async fn release_all(mut guards: Vec<Self>) -> Vec<Result<ReleaseOutcome, Error>> {
         let Some(client) = guards.first().map(|guard| Arc::clone(&guard.client)) else {

@@ -54,6 +54,7 @@ impl LockAll {
         let (client, all) = self.validate()?;
         let mut guards = Lock::acquire_set(client, all).await?;
         if let Some(lost) = guards.iter().find_map(LockGuard::loss) {
+            LockGuard::drop_all(guards, Duration::MAX);
             return Err(lost);
         }
         for (guard, options) in guards.iter_mut().zip(all.locks()) {
@@ -115,7 +116,12 @@ pub(super) async fn acquire_set(
         } else {
             acquire_next(client, &remaining, &mut guards).await
         };
-        acquired.map_err(|error| all.map_error(error, began, clock.now()))?;
+        if let Err(error) = acquired {
+            let now = clock.now();
+            let limit = all.rollback_time(began, client.state.timeouts.response, now);
+            LockGuard::drop_all(guards, limit);
+            return Err(all.map_error(error, began, now));
+        }
     }
 }
 
@@ -208,6 +214,6 @@ impl LockGuards {
 /// The last lock is released first. The next caller waits for the first one, and then finds the others free.
 impl Drop for LockGuards {
     fn drop(&mut self) {
-        while self.guards.pop().is_some() {}
+        LockGuard::drop_all(mem::take(&mut self.guards), Duration::MAX);
     }
 }

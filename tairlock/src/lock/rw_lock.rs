@@ -1,6 +1,6 @@
 //! [`RwLock`]: a lock with one writer or many readers.
 
-use std::{ops::Deref, sync::Arc};
+use std::{ops::Deref, sync::Arc, time::Duration};
 
 use tairlock_core::{
     lease::{downgrade, holders::Holders},
@@ -142,7 +142,8 @@ impl WriteGuard {
     /// A guard that shares the lease of an enclosing call ([`RwLock::reentrant`]) changes nothing.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the lease has ended. [`Error::Backend`] if a server or the network failed; the lock is then released.
+    /// [`Error::Lost`] if the lease has ended. [`Error::Backend`] if a server or the network failed; the lock is then released
+    /// in the background.
     ///
     /// # Cancel safety
     /// If the future is dropped, the lock is released.
@@ -153,7 +154,12 @@ impl WriteGuard {
             return Ok(guard);
         }
         let op = downgrade::op(guard.lease(), guard.held().handle.ttl());
-        downgrade::on_reply(guard.lease(), request(&client, op, true).await?)?;
+        let reply = request(&client, op, true).await;
+        if let Err(error) = reply.and_then(|reply| downgrade::on_reply(guard.lease(), reply)) {
+            // The request may have used up the response timeout.
+            LockGuard::drop_all(vec![guard], Duration::ZERO);
+            return Err(error);
+        }
         Ok(guard)
     }
 

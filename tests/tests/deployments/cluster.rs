@@ -7,7 +7,7 @@ use tairlock_core::key::slot::slot;
 use tairlock_tests::{
     Server,
     deployment::Cluster,
-    driver::{Driver, LockOptions, ValueOptions},
+    driver::{BlockingDriver, Driver, LockOptions, ValueOptions},
     for_each_driver,
     proxy::Fault,
     test_server::Endpoint,
@@ -210,4 +210,14 @@ fn cluster_acl_rules_of_the_readme_suffice(driver: &dyn Driver) {
         .query(&mut cluster.nodes()[0].cli())
         .expect("CLUSTER KEYSLOT");
     assert_eq!(counted, slot(b"a{b}c"));
+}
+
+#[test]
+fn dropped_guards_are_released_on_every_node_at_once() {
+    let cluster = cluster_of(Server::redis7);
+    let client = in_cluster(&BlockingDriver, &cluster);
+    let locks = [0, 1, 2].map(|at| LockOptions::new(key_at(&cluster, at)).wait(0));
+    for _ in 0..20 {
+        drop(client.acquire_all(&locks).expect("free locks"));
+    }
 }

@@ -232,7 +232,10 @@ impl Connection for ClusterConnection {
             }
             request.next_requests(&mut topology)
         };
-        let [node_request] = node_requests.as_slice() else { return None };
+        // The nodes share the timeout, which also limits the wait for their connections.
+        let [node_request] = node_requests.as_slice() else {
+            return Some(self.execute(op, timeout));
+        };
         let node = lock_ignoring_poison(&self.cluster.nodes).get(&node_request.to).cloned()?;
         let reply = node.execute_if_free(self.role, &node_request.op, timeout)?;
         let mut topology = lock_ignoring_poison(&self.cluster.topology);

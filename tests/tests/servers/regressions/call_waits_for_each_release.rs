@@ -6,6 +6,7 @@ use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     driver::{BlockingDriver, Config, Driver, LockOptions, Part, TestClient},
     proxy::Fault,
+    real_time::scaled,
     test_server::{Endpoint, TestServer},
 };
 
@@ -16,13 +17,12 @@ for_each_driver!(
     failed_downgrade_awaits_no_release
 );
 
-/// Returns a client that would wait for a reply for longer than a test may hang. The server knows its scripts.
-fn patient(driver: &dyn Driver) -> (Server, Proxy, Box<dyn TestClient>) {
+/// Returns a client with this response timeout. The server knows its scripts.
+fn proxied(driver: &dyn Driver, response: Duration) -> (Server, Proxy, Box<dyn TestClient>) {
     let server = Server::redis7().start().expect("a server");
     let proxy = Proxy::start(server.addr()).expect("a proxy");
     let endpoint = Some(Endpoint::Url(proxy.url()));
-    let config =
-        Config { endpoint, polls: true, response: Some(HANG_TIMEOUT), ..Config::default() };
+    let config = Config { endpoint, polls: true, response: Some(response), ..Config::default() };
     let client = driver.client(&TestServer::memory(), &config).expect("a client");
     _ = take(&*client, &lock("warm")).release().expect("a release");
     (server, proxy, client)
@@ -34,28 +34,38 @@ fn lock(key: &str) -> LockOptions {
 
 #[test]
 fn dropped_guards_share_one_round_trip() {
-    let (_server, proxy, client) = patient(&BlockingDriver);
+    let (_server, proxy, client) = proxied(&BlockingDriver, HANG_TIMEOUT);
     let guards = client.acquire_all(&["a", "b", "c"].map(lock)).expect("free locks");
     proxy.clear();
     drop(guards);
     assert_eq!((proxy.count("EVALSHA"), round_trips(&BlockingDriver, &proxy)), (3, 1));
 }
 
-fn slow_failure_of_several_locks_awaits_no_release(driver: &dyn Driver) {
-    let (server, proxy, client) = patient(driver);
+#[test]
+fn distant_server_has_released_the_locks_of_a_failed_call() {
+    let (server, proxy, client) = proxied(&BlockingDriver, HANG_TIMEOUT);
     redis::cmd("SET").arg("b").arg("other").exec(&mut server.cli()).expect("SET");
-    proxy.once("SET", Fault::Delay(Duration::from_millis(200)));
+    proxy.delay(Duration::from_millis(120));
+    assert!(client.acquire_all(&["a", "b"].map(lock)).is_err_and(|error| error.is_busy()));
+    drop(client.acquire(&lock("a")).expect("a free lock"));
+}
+
+fn slow_failure_of_several_locks_awaits_no_release(driver: &dyn Driver) {
+    let response = scaled(Duration::from_secs(3));
+    let (server, proxy, client) = proxied(driver, response);
+    redis::cmd("SET").arg("b").arg("other").exec(&mut server.cli()).expect("SET");
+    proxy.once("SET", Fault::Delay(response * 3 / 5));
     proxy.always("EVALSHA", Fault::Swallow);
     let began = Instant::now();
     let error = client.acquire_all(&["a", "b"].map(lock)).err().expect("a busy lock");
-    assert!(error.is_busy() && began.elapsed() < HANG_TIMEOUT, "{error}");
+    assert!(error.is_busy() && began.elapsed() < response, "{error}");
     assert!(proxy.wait_for("EVALSHA", 2, HANG_TIMEOUT), "the first lock is released");
     proxy.heal();
     proxy.cut();
 }
 
 fn failed_downgrade_awaits_no_release(driver: &dyn Driver) {
-    let (_server, proxy, client) = patient(driver);
+    let (_server, proxy, client) = proxied(driver, HANG_TIMEOUT);
     let writer = take(&*client, &lock("k").part(Part::Write));
     proxy.clear();
     proxy.once("EVALSHA", Fault::Answer(b"-ERR refused\r\n".to_vec()));
