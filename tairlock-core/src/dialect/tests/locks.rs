@@ -79,3 +79,12 @@ fn own_file_counts_beside_replicas_and_a_replica_confirms_nothing() {
     let replica = error("ERR WAITAOF cannot be used with replica instances");
     fails(once(&wait, replica), ReadOnly, "is a replica");
 }
+
+#[test]
+fn repeated_acquire_recognises_its_own_token() {
+    let acquire = Op::Acquire { key: key(), token: token(), ttl: Ttl::DEFAULT };
+    assert_eq!(once(&acquire, bytes("t")), Ok(Response::AlreadyHeld));
+    let without_get =
+        [("SET", error("ERR syntax error")), ("SET", Reply::Nil), ("GET", bytes("t"))];
+    assert_eq!(run(CommandSet::Valkey, &acquire, &without_get), Ok(Response::AlreadyHeld));
+}

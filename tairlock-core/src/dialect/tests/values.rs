@@ -75,6 +75,8 @@ fn error_of_a_write_is_neither_a_conflict_nor_a_full_server() {
     fails(on_tair(&expiring, &script), NotReady, "LOADING");
     let remove = op(ValueAction::Remove { expected: 7, base: None });
     fails(on_tair(&remove, &[("EXCAD", error("LOADING wait"))]), NotReady, "LOADING");
+    let full = [("EXCAD", error("OOM full")), ("EVALSHA", Reply::Int(1))];
+    assert_eq!(on_tair(&remove, &full), Ok(Response::Removed));
 }
 
 #[test]
