@@ -1,4 +1,4 @@
-//! The instructions of a client for one call, as valgrind counts them. Other work on the machine hardly changes them.
+//! The instructions of a client for one call, as valgrind counts them. Load on the machine changes them by some percent.
 
 use std::{env, process::Command, time::Duration};
 

@@ -33,6 +33,11 @@ async fn begin(idempotency: &Idempotency) -> Box<Execution> {
     execution
 }
 
+async fn replay(idempotency: &Idempotency) -> StoredResponse {
+    let Ok(Admission::Replay(stored)) = admit(idempotency).await else { panic!("no replay") };
+    stored
+}
+
 fn response(body: &'static [u8]) -> StoredResponse {
     StoredResponse::new(200, Bytes::from_static(body))
 }
@@ -59,8 +64,7 @@ async fn overtaken_execution_is_rejected() {
     let late = complete(first, b"other").await;
     assert!(matches!(late, Err(Rejection::Overtaken { .. })), "{late:?}");
     for process in [slow, quick] {
-        let Ok(Admission::Replay(stored)) = admit(&process).await else { panic!("no replay") };
-        assert_eq!(stored, response(b"receipt"));
+        assert_eq!(replay(&process).await, response(b"receipt"));
     }
 }
 
@@ -136,8 +140,7 @@ async fn execution_that_a_failover_lost_changes_no_other_record() {
         complete(first, b"receipt").await.expect("recorded");
         let late = with_timeout(second.complete(completion)).await;
         assert!(matches!(late, Err(Rejection::Overtaken { .. })), "{late:?}");
-        let Ok(Admission::Replay(stored)) = admit(&lost).await else { panic!("no replay") };
-        assert_eq!(stored, response(b"receipt"));
+        assert_eq!(replay(&lost).await, response(b"receipt"));
     }
 }
 
@@ -148,8 +151,7 @@ async fn response_is_recorded_although_the_server_lost_its_record() {
     let execution = begin(&idempotency).await;
     command(&server, &["DEL", KEY]);
     complete(execution, b"receipt").await.expect("no other execution began");
-    let Ok(Admission::Replay(stored)) = admit(&idempotency).await else { panic!("no replay") };
-    assert_eq!(stored, response(b"receipt"));
+    assert_eq!(replay(&idempotency).await, response(b"receipt"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,6 +164,5 @@ async fn response_is_recorded_although_a_failover_broke_its_write() {
     command(&server, &["DEL", KEY]);
     proxy.once("EVALSHA", Fault::LoseRequest);
     complete(execution, b"receipt").await.expect("no other execution began");
-    let Ok(Admission::Replay(stored)) = admit(&idempotency).await else { panic!("no replay") };
-    assert_eq!(stored, response(b"receipt"));
+    assert_eq!(replay(&idempotency).await, response(b"receipt"));
 }

@@ -18,9 +18,9 @@ pub(super) fn check(history: &History) -> Vec<Violation> {
     let mut by_period: BTreeMap<(&str, usize), Vec<Update>> = BTreeMap::new();
     for call in &history.calls {
         let Some((returned, Outcome::Updated { read, written })) = call.returned else { continue };
-        let losses = || history.losses.iter().filter(|loss| loss.concerns(&call.key));
-        if !losses().any(|loss| loss.since < returned && loss.until > call.began) {
-            let period = losses().filter(|loss| loss.until <= call.began).count();
+        if !history.may_have_lost(&call.key, call.began, returned) {
+            let losses = history.losses.iter().filter(|loss| loss.concerns(&call.key));
+            let period = losses.filter(|loss| loss.until <= call.began).count();
             let update = Update { began: call.began, returned, read, written };
             by_period.entry((&call.key, period)).or_default().push(update);
         }
