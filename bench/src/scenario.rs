@@ -61,6 +61,7 @@ pub(crate) fn all() -> Vec<Scenario> {
 
 fn free_locks() -> Vec<Scenario> {
     let all = [&[Bare, BareNagle][..], &LIBRARIES].concat();
+    let pipelined = [&all[..2], &[BarePipeline], &LIBRARIES].concat();
     let blocking = [BareBlocking, TairlockSync, Redlock];
     let native = |server, command| Scenario {
         server,
@@ -72,7 +73,7 @@ fn free_locks() -> Vec<Scenario> {
         native(Kind::Valkey, "DELIFEQ"),
         native(Kind::TairString, "CAD"),
         own_keys("A thread alone", 1, &blocking),
-        Scenario { chart: Some("keys"), ..own_keys("64 tasks with a key each", 64, &all) },
+        Scenario { chart: Some("keys"), ..own_keys("64 tasks with a key each", 64, &pipelined) },
         own_keys("64 threads with a key each, on 8 connections", 64, &blocking[..2]),
         Scenario {
             nodes: 3,
@@ -120,12 +121,17 @@ fn several_holders() -> Vec<Scenario> {
 }
 
 fn counters() -> Vec<Scenario> {
+    // The bare shared write knows no conflicts.
+    let subjects = |clients| match clients {
+        1 => &[LuaIncr, SharedWrite, Update, Excas, Watch][..],
+        _ => &[LuaIncr, Update, Excas, Watch],
+    };
     let counter = |(title, clients, callers)| Scenario {
         server: Kind::TairString,
         clients,
         stretch: if clients > 1 { 5 } else { 1 },
         chart: (clients > 1).then_some("counter"),
-        ..one_key(format!("A counter and {title}"), callers, &[LuaIncr, Update, Excas, Watch])
+        ..one_key(format!("A counter and {title}"), callers, subjects(clients))
     };
     [("one task", 1, 1), ("8 tasks", 1, 8), ("64 tasks", 1, 64), ("8 clients of 8 tasks", 8, 64)]
         .map(counter)

@@ -13,9 +13,9 @@ use redis::{
 use super::{Client, POOL_SIZE};
 use crate::section::{Mode, PERMITS, Section};
 
-const TOKEN: &str = "0123456789abcdef0123456789abcdef";
+pub(super) const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 const ACQUIRE: &str = "return redis.call('SET',KEYS[1],ARGV[1],'NX','PX',ARGV[2])";
-const RELEASE: &str =
+pub(super) const RELEASE: &str =
     "if redis.call('GET',KEYS[1])==ARGV[1] then return redis.call('DEL',KEYS[1]) end return 0";
 const RENEW: &str = "if redis.call('GET',KEYS[1])==ARGV[1] then \
     return redis.call('PEXPIRE',KEYS[1],ARGV[2]) end return 0";
@@ -47,7 +47,7 @@ impl Script {
     }
 }
 
-fn set(key: &str, ttl: Duration) -> Cmd {
+pub(super) fn set(key: &str, ttl: Duration) -> Cmd {
     cmd("SET").arg(key).arg(TOKEN).arg("NX").arg("PX").arg(ttl.as_millis()).take()
 }
 

@@ -1,6 +1,7 @@
 //! The subjects: libraries, and the bare commands that they are compared with.
 
 pub(crate) mod bare;
+mod batching;
 mod counters;
 mod own;
 mod peers;
@@ -41,6 +42,7 @@ pub(crate) enum Subject {
     BareAlone,
     BareNagle,
     BareBlocking,
+    BarePipeline,
     ScriptPair,
     Blpop,
     BareQueue,
@@ -54,6 +56,7 @@ pub(crate) enum Subject {
     Distkit,
     Update,
     LuaIncr,
+    SharedWrite,
     Excas,
     Watch,
 }
@@ -64,6 +67,8 @@ impl Subject {
             Self::Bare | Self::BareBlocking => "bare commands",
             Self::BareAlone => "bare commands of one task",
             Self::BareNagle => "bare, without TCP_NODELAY",
+            Self::BarePipeline => "a bare pipeline",
+            Self::SharedWrite => "a bare shared write",
             Self::ScriptPair => "two bare scripts",
             Self::Blpop => "BLPOP, without a lease",
             Self::BareQueue => "a bare queue",
@@ -94,6 +99,8 @@ impl Subject {
                 Arc::new(bare::Multiplexed::connect(urls, ttl, nodelay, is_scripted).await?)
             }
             Self::BareBlocking => Arc::new(bare::Pooled::connect(urls, ttl).await?),
+            Self::BarePipeline => Arc::new(batching::Pipelined::connect(&urls[0], ttl).await?),
+            Self::SharedWrite => Arc::new(batching::SharedWrite::connect(&urls[0]).await?),
             Self::Blpop => Arc::new(bare::Blpop(bare::connect(&urls[0], true).await?)),
             Self::BareQueue => Arc::new(queue::Queue::connect(&urls[0], ttl).await?),
             Self::Tairlock => Arc::new(own::Guards(own::connect(urls).await?, ttl)),
