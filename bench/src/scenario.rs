@@ -94,9 +94,10 @@ fn busy_locks() -> Vec<Scenario> {
         ..one_key(format!("{clients} services: 1 ms under the lock, 2 ms without"), clients, &all)
     });
     let tasks = [&[BareAlone][..], &LIBRARIES].concat();
+    let scripted = [&all[..2], &[OwnScripts], &LIBRARIES].concat();
     let loops = [
         Scenario { section, ..one_key("Two clients in a loop, 1 ms under the lock", 2, &all) },
-        Scenario { chart: Some("contention"), ..one_key("32 clients in a loop", 32, &all) },
+        Scenario { chart: Some("contention"), ..one_key("32 clients in a loop", 32, &scripted) },
         Scenario { clients: 1, ..one_key("32 tasks of one client in a loop", 32, &tasks) },
     ];
     services.into_iter().chain(loops).collect()
@@ -115,7 +116,7 @@ fn several_holders() -> Vec<Scenario> {
         },
         Scenario {
             mode: |_| Mode::Permit,
-            ..one_key("64 clients with 8 permits", 64, &[Blpop, BareQueue, Tairlock])
+            ..one_key("64 clients with 8 permits", 64, &[Blpop, BareQueue, OwnScripts, Tairlock])
         },
     ]
 }

@@ -1,10 +1,16 @@
-//! The floor of waiting with leases: two short scripts and a message. No waiter times out, leaves or dies, and no permit expires.
+//! The floors of waiting with leases: two scripts and a message, on a client that does nothing else.
 
-use std::time::Duration;
+use std::{sync::OnceLock, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use async_trait::async_trait;
-use redis::{AsyncConnectionConfig, PushInfo, aio::MultiplexedConnection, cmd};
+use redis::{AsyncConnectionConfig, Cmd, PushInfo, Value, aio::MultiplexedConnection, cmd};
+use tairlock_core::{
+    Key, Permits, Token, Ttl,
+    dialect::{Capabilities, Exchange},
+    op::{Op, PubSubChannel, QueueEntry},
+    redis::command,
+};
 use tokio::sync::{Mutex, mpsc};
 
 use super::{
@@ -29,7 +35,7 @@ const SEMAPHORE: [&str; 2] = [
      redis.call('SADD',KEYS[1],next) return redis.call('PUBLISH',next,'')",
 ];
 
-/// A client with one caller.
+/// A client with one caller, and the shortest scripts. No waiter times out, leaves or dies, and no permit expires.
 pub(super) struct Queue {
     connection: MultiplexedConnection,
     lock: [Script; 2],
@@ -73,5 +79,72 @@ impl Client for Queue {
         }
         section.run().await?;
         check(&on(leave).query_async(&mut connection).await?)
+    }
+}
+
+/// The same client with the scripts of tairlock. Its commands are encoded once, so the difference is the server's work.
+pub(super) struct OwnScripts {
+    queue: Queue,
+    commands: OnceLock<[Cmd; 2]>,
+}
+
+impl OwnScripts {
+    pub(super) async fn connect(url: &str, ttl: Duration) -> Result<Self> {
+        Ok(Self { queue: Queue::connect(url, ttl).await?, commands: OnceLock::new() })
+    }
+
+    /// Returns the operations that enter and leave.
+    fn operations(&self, key: &str, mode: Mode) -> Result<[Op; 2]> {
+        let Queue { channel, ttl, .. } = &self.queue;
+        let permits = (mode == Mode::Permit).then(|| Permits::of_semaphore(PERMITS, 1));
+        let (key, token) = (Key::new(key)?, Token::from_bytes(channel).with_permits(permits));
+        let channel = PubSubChannel { name: channel.as_bytes().into(), is_sharded: false };
+        let entry = QueueEntry::without_queue(&key, &token, Ttl::new(*ttl)?, false);
+        Ok([Op::Enter(QueueEntry { channel, ..entry }), Op::Leave { key, token, retain: None }])
+    }
+}
+
+#[async_trait]
+impl Client for OwnScripts {
+    async fn prepare(&self, key: &str, mode: Mode) -> Result<()> {
+        // An exchange sends a script that the server does not have.
+        for op in self.operations(key, mode)? {
+            let capabilities = Capabilities::default();
+            let mut exchange = Exchange::new(&op, &capabilities);
+            loop {
+                let sent = command(&exchange.next_batch()[0]);
+                let reply = self.queue.connection.clone().send_packed_command(&sent).await?;
+                if let Some(response) =
+                    exchange.on_replies(vec![tairlock_core::redis::reply(reply)])
+                {
+                    response?;
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn call(&self, key: &str, section: &mut Section) -> Result<()> {
+        if self.commands.get().is_none() {
+            let encode =
+                |op| command(&Exchange::new(&op, &Capabilities::default()).next_batch()[0]);
+            _ = self.commands.set(self.operations(key, section.mode)?.map(encode));
+        }
+        let ([enter, leave], mut connection) =
+            (self.commands.wait(), self.queue.connection.clone());
+        let is_queued = |reply| matches!(reply, Value::Array(parts) if parts.len() == 3);
+        while is_queued(enter.query_async(&mut connection).await?) {
+            let message = self.queue.messages.lock().await.recv().await;
+            // The other message asks the waiter to enter again.
+            let text = message.as_ref().and_then(|message| message.data.last());
+            if matches!(text, Some(Value::BulkString(text)) if text.starts_with(b"granted")) {
+                break;
+            }
+        }
+        section.run().await?;
+        let left: i64 = leave.query_async(&mut connection).await?;
+        ensure!(left > 0, "the lock was lost");
+        Ok(())
     }
 }
