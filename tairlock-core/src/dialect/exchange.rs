@@ -168,7 +168,7 @@ impl<'a> Exchange<'a> {
     /// Returns the commands to send now: for each key without a response, one command and those that follow it.
     #[must_use]
     pub fn next_batch(&self) -> Batch {
-        let mut batch = Batch::new();
+        let mut batch = Batch::with_capacity(self.subs.len());
         for sub in self.open() {
             batch.push(sub.encoding.encode(&sub.params));
             batch.extend(sub.encoding.encode_trailing(&sub.params));

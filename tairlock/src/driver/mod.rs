@@ -120,7 +120,7 @@ where
 }
 
 /// Runs a machine whose operations follow one another, and which waits only for their replies.
-pub(crate) async fn drive_sequential<M, S, F>(mut machine: M, clock: &Clock, send: S) -> M::Output
+pub(crate) async fn drive_sequential<M, S, F>(machine: &mut M, clock: &Clock, send: S) -> M::Output
 where
     M: StateMachine<Channel = ()>,
     S: Fn(Op, Duration) -> F,

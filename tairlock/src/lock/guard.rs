@@ -220,7 +220,7 @@ impl LockGuard {
             return Err(Error::Closed);
         }
         let client = Arc::clone(&self.client);
-        let reply = Self::send_release(&client, self.start_release()).await;
+        let reply = Self::send_release(&client, &mut self.start_release()).await;
         self.finish_release(reply)
     }
 
@@ -235,8 +235,8 @@ impl LockGuard {
             return Vec::new();
         };
         let own = guards.iter().filter(|guard| !guard.is_shared() && !client.state.is_forked());
-        let releases = ReleaseBatch::new(own.map(Self::start_release).collect());
-        let mut replies = Self::send_release(&client, releases).await.into_iter();
+        let mut releases = ReleaseBatch::new(own.map(Self::start_release).collect());
+        let mut replies = Self::send_release(&client, &mut releases).await.into_iter();
         let finish = |guard: &mut Self| {
             if guard.is_shared() {
                 return Ok(shared_outcome(guard.state()));
@@ -254,7 +254,10 @@ impl LockGuard {
         worker.with_manager(|manager| manager.start_release(&self.lease, self.handle, now))
     }
 
-    async fn send_release<M: StateMachine<Channel = ()>>(client: &Inner, release: M) -> M::Output {
+    async fn send_release<M: StateMachine<Channel = ()>>(
+        client: &Inner,
+        release: &mut M,
+    ) -> M::Output {
         let clock = &client.state.clock;
         let driving = driver::drive_sequential(release, clock, |op, timeout| {
             let backend = &*client.backend;

@@ -2,6 +2,7 @@
 //! connection.
 
 use std::{
+    future::ready,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -14,7 +15,11 @@ use tairlock_core::{
 };
 
 use super::{RedisConnection, opener::Opener};
-use crate::{BackendError, BackendErrorKind, backend::ConnectionRole, runtime::Runtime};
+use crate::{
+    BackendError, BackendErrorKind,
+    backend::ConnectionRole,
+    runtime::{BoxFuture, Runtime},
+};
 
 /// The capacity of a pool. A connection is checked out for one grant, or one batch of renewals, until replicas have
 /// acknowledged it.
@@ -132,18 +137,21 @@ impl DedicatedPool {
 
 impl RedisConnection {
     /// Carries out all steps of `confirmed`, on a connection of the dedicated pool.
-    pub(super) async fn confirm(
-        &self,
-        confirmed: &ConfirmedOp,
+    ///
+    /// The future contains an attempt to connect. Every operation would need its 20 KiB, in its own future or in its stack frame.
+    #[inline(never)]
+    pub(super) fn confirm<'a>(
+        &'a self,
+        confirmed: &'a ConfirmedOp,
         ask: bool,
         timeout: Duration,
-    ) -> Result<Response, BackendError> {
+    ) -> BoxFuture<'a, Result<Response, BackendError>> {
         let Some(pool) = &self.dedicated else {
             let text = "confirmation needs connections of the client's own, because waiting for replicas \
                         blocks them; build the client by `url` or `redis_client`";
-            return Err(BackendError::new(BackendErrorKind::Unsupported, text));
+            return Box::pin(ready(Err(BackendError::new(BackendErrorKind::Unsupported, text))));
         };
-        pool.confirm(confirmed, ask, timeout).await
+        Box::pin(pool.confirm(confirmed, ask, timeout))
     }
 }
 

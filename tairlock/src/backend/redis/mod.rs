@@ -267,8 +267,7 @@ impl RedisConnection {
         timeout: Duration,
     ) -> Result<Response, BackendError> {
         match op {
-            // On the heap: it contains an attempt to connect, and every operation would allocate room for that.
-            Op::Confirmed(confirmed) => Box::pin(self.confirm(confirmed, ask, timeout)).await,
+            Op::Confirmed(confirmed) => self.confirm(confirmed, ask, timeout).await,
             _ => self.exchange(op, ask, timeout).await,
         }
     }
