@@ -134,8 +134,11 @@ impl Client for OwnScripts {
         let ([enter, leave], mut connection) =
             (self.commands.wait(), self.queue.connection.clone());
         let is_queued = |reply| matches!(reply, Value::Array(parts) if parts.len() == 3);
+        let mut messages = self.queue.messages.lock().await;
+        // The token is used again. A hand-over that a reply has already reported must not count for this call.
+        while messages.try_recv().is_ok() {}
         while is_queued(enter.query_async(&mut connection).await?) {
-            let message = self.queue.messages.lock().await.recv().await;
+            let message = messages.recv().await;
             // The other message asks the waiter to enter again.
             let text = message.as_ref().and_then(|message| message.data.last());
             if matches!(text, Some(Value::BulkString(text)) if text.starts_with(b"granted")) {
