@@ -56,6 +56,12 @@ pub enum ConfigError {
         /// The largest accepted value.
         most: Duration,
     },
+    /// `poll_interval` is less than 1 ms.
+    #[error("`poll_interval` is too short: {given:?}; pass at least 1 ms")]
+    PollIntervalTooShort {
+        /// The value that was given.
+        given: Duration,
+    },
     /// The number of wanted permits is zero, or more than the semaphore has.
     #[error("{}", match permits {
         0 => "a semaphore cannot have 0 permits; give it at least 1".to_owned(),

@@ -10,6 +10,9 @@ use crate::{Confirm, Key, Label, LockKind, Permits, Ttl, error::config::ConfigEr
 /// The default time that an acquire waits for a busy lock: 3 s.
 pub const DEFAULT_WAIT: Duration = Duration::from_secs(3);
 
+/// The shortest `poll_interval`. Timers are no finer.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
+
 /// The timeouts of a client.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
@@ -100,6 +103,8 @@ pub struct LockOptions {
     pub renew: bool,
     /// Whether the caller waits in the server's queue, in order of arrival.
     pub fair: bool,
+    /// The mean pause between two attempts of a caller that only polls; `None` for the client's way to wait.
+    pub poll_interval: Option<Duration>,
     /// Whether the call shares the lease of an enclosing call that holds the lock.
     pub reentrant: bool,
     /// The lock's name in spans and metrics.
@@ -139,6 +144,7 @@ impl LockOptions {
             fence: false,
             confirm: None,
             fair: true,
+            poll_interval: None,
             reentrant: false,
             name: None,
             permits: None,
@@ -224,6 +230,22 @@ impl LockOptions {
     pub fn ttl(self, ttl: Duration) -> Result<Self, ConfigError> {
         Ok(Self { ttl: Ttl::new(ttl)?, ..self })
     }
+
+    /// Makes the caller poll for a busy lock, with this mean pause.
+    ///
+    /// # Errors
+    /// [`ConfigError::PollIntervalTooShort`].
+    pub fn poll_interval(self, given: Duration) -> Result<Self, ConfigError> {
+        if given < MIN_POLL_INTERVAL {
+            return Err(ConfigError::PollIntervalTooShort { given });
+        }
+        Ok(Self { poll_interval: Some(given), ..self })
+    }
+
+    /// Returns whether the caller may stand in the server's queue.
+    pub(crate) const fn is_fair(&self) -> bool {
+        self.fair && self.poll_interval.is_none()
+    }
 }
 
 #[cfg(test)]
@@ -257,6 +279,14 @@ mod tests {
         assert_eq!((check(59), check(60)), (None, None));
         let (given, most) = (second(61), second(60));
         assert_eq!(check(61), Some(ConfigError::MinHoldTooLong { given, most }));
+    }
+
+    #[test]
+    fn poll_interval_is_a_millisecond_at_least() {
+        let set = |given| LockOptions::new(Key::new("k").unwrap()).poll_interval(given);
+        let (least, given) = (Duration::from_millis(1), Duration::from_micros(999));
+        assert_eq!(set(least).unwrap().poll_interval, Some(least));
+        assert_eq!(set(given).err(), Some(ConfigError::PollIntervalTooShort { given }));
     }
 
     #[test]

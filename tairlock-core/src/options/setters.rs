@@ -47,6 +47,20 @@ macro_rules! __lock_options {
             self.set(|options| Ok($crate::options::LockOptions { fair, ..options }))
         }
 
+        /// Makes the caller poll for a busy lock, with a random pause of a half to one and a half times `interval`.
+        ///
+        /// Defaults to none: the server notifies the caller. Set it to the pause of another library that polls for the
+        /// same key. Its clients then get an even share of a lock that is nearly always held.
+        ///
+        /// The caller stands in no queue on the server, whatever [`fair`](Self::fair) says, and notices a release only
+        /// after its pause. It makes a last attempt at the end of [`wait`](Self::wait). Callers of the same client
+        /// stand behind it, as ever.
+        ///
+        /// The value is at least 1 ms; an acquire rejects less before a command is sent.
+        pub fn poll_interval(self, interval: ::core::time::Duration) -> Self {
+            self.set(|options| options.poll_interval(interval))
+        }
+
         /// Sets whether a call shares the lease of an enclosing body under `#[distributed_lock]` that already holds
         /// this lock.
         ///

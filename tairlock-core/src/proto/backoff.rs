@@ -33,6 +33,12 @@ impl Backoff {
             Duration::from_millis(100),
         )
     }
+
+    /// Returns one pause, between a half and one and a half times `mean`.
+    pub(crate) fn around(mean: Duration, seed: u64) -> Duration {
+        let (floor, bound) = (mean / 2, mean.saturating_add(mean / 2));
+        Self::new(seed, floor, bound, bound).next().unwrap_or(mean)
+    }
 }
 
 impl Iterator for Backoff {
@@ -41,7 +47,7 @@ impl Iterator for Backoff {
     fn next(&mut self) -> Option<Duration> {
         let width = self.bound.saturating_sub(self.floor);
         let nanos = u64::try_from(width.as_nanos()).unwrap_or(u64::MAX);
-        self.bound = (self.bound * 2).min(self.cap);
+        self.bound = self.bound.saturating_mul(2).min(self.cap);
         // The high half of a 128-bit product maps a draw uniformly onto the width.
         let drawn = (u128::from(self.random.next()) * u128::from(nanos)) >> 64;
         Some(self.floor + Duration::from_nanos(u64::try_from(drawn).unwrap_or(u64::MAX)))

@@ -3,8 +3,8 @@
 //! A new option is a row here. Unless it is a setter of `Lock`, it is also used in `expand.rs`.
 
 use super::values::{
-    ConfirmOption, Flag, Keys, Lease, MaxHold, MinHold, Mode, OnBusy, OnLost, PermitCount, Ttl,
-    Wait, When,
+    ConfirmOption, Flag, Keys, Lease, MaxHold, MinHold, Mode, OnBusy, OnLost, PermitCount,
+    PollInterval, Ttl, Wait, When,
 };
 use crate::syntax::{
     key_template::Key,
@@ -27,6 +27,7 @@ option_table! {
     "fence"     fence:     Flag,          "fence = true",                          ["fencing", "fencing_token"];
     "confirm"   confirm:   ConfirmOption, "confirm = Confirm::replicas(1)",        ["replicas", "sync", "replicated", "durable", "wait_replicas"];
     "fair"      fair:      Flag,          "fair = false",                          ["fairness", "queue", "fifo"];
+    "poll_interval" poll_interval: PollInterval, "poll_interval = \"100ms\"",      ["poll", "interval", "retry_delay", "retry_interval", "sleep"];
     "reentrant" reentrant: Flag,          "reentrant = true",                      ["recursive", "nested", "reentry"];
     "name"      name:      Name,          "name = \"settlement\"",                 ["label", "span", "metric"];
     "when"      when:      When,          "when = amount > 100",                   ["condition", "only_if", "unless", "if"];

@@ -10,7 +10,7 @@ use syn::{
 use crate::syntax::{
     key_expression::constant_names,
     key_template::Key,
-    literal::{MAX_HOLD, MIN_HOLD, TTL, Time, WAIT},
+    literal::{MAX_HOLD, MIN_HOLD, POLL_INTERVAL, TTL, Time, WAIT},
     option_table::OptionValue,
 };
 
@@ -105,6 +105,8 @@ times! {
     MaxHold: MAX_HOLD;
     /// `min_hold`
     MinHold: MIN_HOLD;
+    /// `poll_interval`
+    PollInterval: POLL_INTERVAL;
 }
 
 /// `renew`, `fair`, `reentrant`, `fence`: a setter.

@@ -35,6 +35,9 @@ pub(crate) const MAX_HOLD: DurationRange = DurationRange {
 pub(crate) const MIN_HOLD: DurationRange =
     DurationRange { option: "min_hold", millis: 0..=24 * 86_400_000, range: "0 (none) to 24 days" };
 
+pub(crate) const POLL_INTERVAL: DurationRange =
+    DurationRange { option: "poll_interval", millis: 1..=u64::MAX, range: "1 ms or longer" };
+
 const UNITS: [(&str, u128); 8] = [
     ("ns", 1),
     ("us", 1_000),

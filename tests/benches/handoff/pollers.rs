@@ -14,22 +14,26 @@ const SECTION: Duration = Duration::from_millis(1);
 /// The default pauses of redis-semaphore and of redis-py, in milliseconds.
 const PAUSES: [u64; 2] = [10, 100];
 
+/// A change of a lock's options, for the pause of the other clients.
+type Setter = fn(Lock, Duration) -> Lock;
+
 /// Measures the share of grants that the polling clients get, beside each way in which tairlock waits.
 pub(crate) async fn compete(server: &Server, options: &Options) -> Outcome<()> {
-    let ways = [
-        ("the queue", WaitMode::Push, true),
-        ("fair(false)", WaitMode::Push, false),
-        ("WaitMode::Poll", WaitMode::Poll, true),
+    let ways: [(_, _, Setter); _] = [
+        ("the queue", WaitMode::Push, |lock, _| lock),
+        ("fair(false)", WaitMode::Push, |lock, _| lock.fair(false)),
+        ("WaitMode::Poll", WaitMode::Poll, |lock, _| lock),
+        ("poll_interval", WaitMode::Push, Lock::poll_interval),
     ];
     for other_work in [2, 20].map(Duration::from_millis) {
         for pause in PAUSES.map(Duration::from_millis) {
-            for (way, mode, is_fair) in ways {
+            for (way, mode, set) in ways {
                 let until = Instant::now() + Duration::from_secs(options.seconds);
                 let mut pairs = Vec::new();
                 for _ in 0..2 {
                     let client =
                         Client::builder().url(server.url()).wait_mode(mode).build().await?;
-                    let lock = client.lock(KEY).fair(is_fair).wait(Duration::from_secs(60));
+                    let lock = set(client.lock(KEY), pause).wait(Duration::from_secs(60));
                     let other = redis::Client::open(server.url())?;
                     let other = other.get_multiplexed_async_connection().await?;
                     pairs.push((

@@ -23,6 +23,7 @@ impl Service {
         fence = true,
         confirm = Confirm::none(),
         fair = false,
+        poll_interval = "100ms",
         reentrant = true,
         name = "settlement",
         on_busy = error,

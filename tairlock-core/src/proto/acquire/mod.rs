@@ -48,6 +48,8 @@ pub struct Acquire {
     accepts_transfer: bool,
     /// Whether the caller may wait in the server's queue.
     is_fair: bool,
+    /// The mean pause of a caller that only polls.
+    poll_interval: Option<Duration>,
     /// Whether a fence is requested, and the fence that was issued.
     fenced: bool,
     fence: Option<u64>,
@@ -110,11 +112,12 @@ impl Acquire {
             abandoned_tokens: Vec::new(),
             ttl: request.ttl,
             // A fence needs a command, and a lease without renewal its whole TTL.
-            accepts_transfer: request.fair
+            accepts_transfer: request.is_fair()
                 && request.renew
                 && !request.fence
                 && request.permits.is_none(),
-            is_fair: request.fair,
+            is_fair: request.is_fair(),
+            poll_interval: request.poll_interval,
             fenced: request.fence,
             fence: None,
             confirm: request.confirm.map(|confirm| confirm.resolve(request.ttl)),
@@ -159,7 +162,9 @@ impl Acquire {
         }
         self.contention = self.tracker().get(&self.key);
         self.join_if_contended(now);
-        let may_race = self.deadline.is_some() && self.token.permits().is_none();
+        let may_race = self.deadline.is_some()
+            && self.token.permits().is_none()
+            && self.poll_interval.is_none();
         let first = if may_race && !self.may_join_server_queue(now) {
             let pauses = !self.is_queue_supported(now);
             self.contention.first_attempt(pauses, self.waiting.random(), now)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Acquire, AcquireOutcome, GrantFacts, LastReply, State};
-use crate::{BackendError, BackendErrorKind, op::Response, time::Timestamp};
+use crate::{BackendError, BackendErrorKind, op::Response, proto::Backoff, time::Timestamp};
 
 impl Acquire {
     /// Takes the reply to an attempt that was sent at `sent`.
@@ -134,9 +134,14 @@ impl Acquire {
         self.waiting.begin(now, &mut self.contention);
         match self.deadline {
             Some(deadline) if now < deadline => {
-                self.state = State::Waiting;
-                self.join_server_queue(now);
                 self.has_waited = true;
+                if let Some(mean) = self.poll_interval {
+                    let pause = Backoff::around(mean, self.waiting.random().next());
+                    self.ask_again(now, pause);
+                } else {
+                    self.state = State::Waiting;
+                    self.join_server_queue(now);
+                }
             }
             _ => self.out_of_time(now),
         }

@@ -20,9 +20,43 @@ fn no_quorum() -> BackendError {
     BackendError::ambiguous(BackendErrorKind::NoQuorum, "1 of 3")
 }
 
+fn polling(interval: Duration, wait: u64) -> LockOptions {
+    request(30_000, wait).poll_interval(interval).unwrap()
+}
+
+#[test]
+fn poller_only_asks_after_its_pauses_and_at_the_deadline() {
+    let (mut machine, mut now) = (waiter(&polling(ms(100), 60_000), at(0)), at(0));
+    let mut attempts = Vec::new();
+    let outcome = loop {
+        match machine.poll(now) {
+            Step::Send { id, op, .. } => {
+                assert!(matches!(op, Op::Acquire { .. }), "{op:?}");
+                attempts.push(now);
+                machine.handle(Event::Reply(id, Ok(Response::Busy)), now);
+                machine.handle(Event::KeyChanged, now);
+            }
+            Step::Wait(until) => now = until,
+            Step::Done(outcome) => break outcome,
+        }
+    };
+    assert!(matches!(outcome, AcquireOutcome::TimedOut { .. }) && machine.has_waited());
+    assert_eq!(attempts.pop(), Some(at(60_000)));
+    let pauses = || attempts.windows(2).map(|pair| pair[1].since(pair[0]));
+    let (least, most) = (pauses().min().unwrap(), pauses().max().unwrap());
+    assert!((ms(50)..ms(55)).contains(&least) && (ms(145)..ms(150)).contains(&most));
+}
+
+#[test]
+fn endless_poll_interval_ends_with_the_wait() {
+    let mut machine = waiter(&polling(Duration::MAX, 500), at(0));
+    assert_eq!(run(&mut machine, at(0), |_| Ok(Response::Busy)).err(), Some(at(500)));
+}
+
 #[test]
 fn streak_pauses_only_for_waiters_outside_a_queue() {
     let plain = request(30_000, 60_000);
+    let poller = polling(ms(100), 60_000);
     let reader = plain.clone().with_permits(Permits::READ);
     for (options, channel, support, is_subscribed, pauses) in [
         (&plain, None, QueueSupport::Full, false, true),
@@ -30,6 +64,7 @@ fn streak_pauses_only_for_waiters_outside_a_queue() {
         (&plain, Some(channel()), QueueSupport::Unknown, true, false),
         (&plain, Some(channel()), QueueSupport::Full, false, false),
         (&reader, None, QueueSupport::None, false, false),
+        (&poller, None, QueueSupport::None, false, false),
     ] {
         let (queue, tracker) = (Arc::<WaitQueue>::default(), Arc::<ContentionTracker>::default());
         queue.set_support(support);
