@@ -40,6 +40,7 @@ macro_rules! __lock_options {
         /// Defaults to `true`: the waiter stands in a queue on the server, and whoever releases the lock hands it over.
         /// With `false`, it competes for a released lock. Choose that for a key that clients without the queue poll
         /// for, such as those of other libraries. They find a lock that is handed over free only ten times a second.
+        /// A writer that stands in no queue can starve among readers.
         ///
         /// The option changes nothing where there is no queue: on a quorum, and with
         /// [`WaitMode::Poll`](crate::WaitMode::Poll).
@@ -52,9 +53,12 @@ macro_rules! __lock_options {
         /// Defaults to none: the server notifies the caller. Set it to the pause of another library that polls for the
         /// same key. Its clients then get an even share of a lock that is nearly always held.
         ///
-        /// The caller stands in no queue on the server, whatever [`fair`](Self::fair) says, and notices a release only
-        /// after its pause. It makes a last attempt at the end of [`wait`](Self::wait). Callers of the same client
-        /// stand behind it, as ever.
+        /// The caller stands in no queue, neither on the server nor in its client, whatever [`fair`](Self::fair) says.
+        /// Each such caller sends its own attempts, and a last one at the end of [`wait`](Self::wait). It can starve:
+        /// behind callers that stand in the queue, or as a writer among readers.
+        ///
+        /// After an error of the server, the pause is the usual one of 1 to 100 ms. The caller never reads the TTL of the
+        /// key, so a timeout does not report `never_expires`.
         ///
         /// The value is at least 1 ms; an acquire rejects less before a command is sent.
         pub fn poll_interval(self, interval: ::core::time::Duration) -> Self {

@@ -106,11 +106,11 @@ impl KeyQueue {
 impl WaitQueue {
     /// Joins the queue of the lock at its end; `None` if the caller does not wait.
     ///
-    /// No caller waits for one ahead that wants permits: each of them sends its own requests.
+    /// No caller waits for one ahead that wants permits, or that only polls: each of them sends its own requests.
     #[must_use]
     pub fn join_lock(self: &Arc<Self>, options: &LockOptions) -> Option<Ticket> {
-        let has_permits = options.permits.is_some();
-        (!options.wait.is_zero()).then(|| self.join_as(&options.key, has_permits))
+        let is_independent = options.permits.is_some() || options.poll_interval.is_some();
+        (!options.wait.is_zero()).then(|| self.join_as(&options.key, is_independent))
     }
 
     /// Joins the queue of `key` at its end.
@@ -118,12 +118,12 @@ impl WaitQueue {
         self.join_as(key, false)
     }
 
-    fn join_as(self: &Arc<Self>, key: &Key, has_permits: bool) -> Ticket {
+    fn join_as(self: &Arc<Self>, key: &Key, is_independent: bool) -> Ticket {
         let mut queues = self.lock();
         // Under the lock, so that no waiter comes to stand ahead of a head.
         let sequence = self.next.fetch_add(1, Ordering::Relaxed);
         let queue = queues.entry(key.clone()).or_default();
-        let waiter = Arc::new(Waiter::new(queue.responses, has_permits));
+        let waiter = Arc::new(Waiter::new(queue.responses, is_independent));
         queue.waiters.insert(sequence, Arc::clone(&waiter));
         if queue.is_head(sequence) {
             waiter.become_head();
@@ -263,8 +263,8 @@ impl Drop for Ticket {
         of_key.waiters.remove(sequence);
         if of_key.waiters.is_empty() {
             queues.remove(key);
-        } else if waiter.has_permits() {
-            // The server hands permits over, and tells whoever gets them.
+        } else if waiter.is_independent() {
+            // Nobody waits for it. The server hands permits over, and tells whoever gets them.
         } else if was_head {
             of_key.notify_heads();
         } else if let Some((_, next)) = of_key.waiters.range(sequence..).next() {

@@ -49,6 +49,10 @@ impl TicketView {
     }
 
     fn transfer(&self, terms: LeaseTerms, transfer: Transfer) -> Option<Successor> {
+        if self.waiter.is_independent() {
+            // The next one waits for another caller.
+            return None;
+        }
         // No message is delivered meanwhile.
         let queues = self.queue.lock();
         let (_, next) = queues.get(&self.key)?.waiters.range(self.sequence + 1..).next()?;

@@ -51,15 +51,15 @@ pub(super) struct Waiter {
     is_head: AtomicBool,
     /// Whether others no longer wait for it.
     is_passed: AtomicBool,
-    /// Whether it waits for permits, which others can hold beside it.
-    has_permits: bool,
+    /// Whether no other ever waits for it: it wants permits, which others can hold beside it, or it only polls.
+    is_independent: bool,
     responses_at_join: u64,
     server_queue: Mutex<ServerPlace>,
     transfer: Mutex<TransferSlot>,
 }
 
 impl Waiter {
-    pub(super) fn new(responses_at_join: u64, has_permits: bool) -> Self {
+    pub(super) fn new(responses_at_join: u64, is_independent: bool) -> Self {
         Self {
             event: Event::new(),
             has_listened: AtomicBool::new(false),
@@ -69,8 +69,8 @@ impl Waiter {
             waits_since: AtomicU64::new(u64::MAX),
             is_done: AtomicBool::new(false),
             is_head: AtomicBool::new(false),
-            is_passed: AtomicBool::new(has_permits),
-            has_permits,
+            is_passed: AtomicBool::new(is_independent),
+            is_independent,
             responses_at_join,
             server_queue: Mutex::default(),
             transfer: Mutex::default(),
@@ -193,8 +193,8 @@ impl Waiter {
         self.is_passed.load(Ordering::Relaxed)
     }
 
-    pub(super) const fn has_permits(&self) -> bool {
-        self.has_permits
+    pub(super) const fn is_independent(&self) -> bool {
+        self.is_independent
     }
 
     pub(super) fn pass(&self) {

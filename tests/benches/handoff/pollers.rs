@@ -19,20 +19,25 @@ type Setter = fn(Lock, Duration) -> Lock;
 
 /// Measures the share of grants that the polling clients get, beside each way in which tairlock waits.
 pub(crate) async fn compete(server: &Server, options: &Options) -> Outcome<()> {
-    let ways: [(_, _, Setter); _] = [
-        ("the queue", WaitMode::Push, |lock, _| lock),
-        ("fair(false)", WaitMode::Push, |lock, _| lock.fair(false)),
-        ("WaitMode::Poll", WaitMode::Poll, |lock, _| lock),
-        ("poll_interval", WaitMode::Push, Lock::poll_interval),
+    // The last number is that of the clients. There are two tasks in any case.
+    let ways: [(_, _, Setter, _); _] = [
+        ("the queue", WaitMode::Push, |lock, _| lock, 2),
+        ("fair(false)", WaitMode::Push, |lock, _| lock.fair(false), 2),
+        ("WaitMode::Poll", WaitMode::Poll, |lock, _| lock, 2),
+        ("poll_interval", WaitMode::Push, Lock::poll_interval, 2),
+        ("poll_interval in one client", WaitMode::Push, Lock::poll_interval, 1),
     ];
     for other_work in [2, 20].map(Duration::from_millis) {
         for pause in PAUSES.map(Duration::from_millis) {
-            for (way, mode, set) in ways {
+            for (way, mode, set, count) in ways {
                 let until = Instant::now() + Duration::from_secs(options.seconds);
                 let mut pairs = Vec::new();
-                for _ in 0..2 {
-                    let client =
-                        Client::builder().url(server.url()).wait_mode(mode).build().await?;
+                let mut clients = Vec::new();
+                for _ in 0..count {
+                    clients
+                        .push(Client::builder().url(server.url()).wait_mode(mode).build().await?);
+                }
+                for client in clients.iter().cycle().take(2) {
                     let lock = set(client.lock(KEY), pause).wait(Duration::from_secs(60));
                     let other = redis::Client::open(server.url())?;
                     let other = other.get_multiplexed_async_connection().await?;

@@ -242,8 +242,9 @@ impl Acquire {
             // The release continues in the background.
             self.out_of_time(now);
         }
+        let must_queue = matches!(self.state, State::New) && self.waits_for_turn();
         match &mut self.state {
-            State::New if self.ticket.as_ref().is_some_and(|ticket| !ticket.is_head()) => {
+            State::New if must_queue => {
                 self.state = State::Queued;
                 self.has_waited = true;
                 self.accept_transfer();

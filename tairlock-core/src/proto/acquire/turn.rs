@@ -16,6 +16,11 @@ impl Acquire {
         self
     }
 
+    /// Returns whether another local caller goes first. A caller that only polls stands behind nobody.
+    pub(super) fn waits_for_turn(&self) -> bool {
+        self.poll_interval.is_none() && self.ticket.as_ref().is_some_and(|ticket| !ticket.is_head())
+    }
+
     /// Ends a wait behind other local waiters, which have learned whether the server responds. If they have not, this
     /// waiter asks by itself, because neither "busy" nor an error would be known to be true.
     pub(super) fn out_of_turn(&mut self, now: Timestamp) {

@@ -4,7 +4,11 @@ use super::{
     server_queue::{channel, waiter},
     *,
 };
-use crate::{Error, token::permits::Permits};
+use crate::{
+    Error,
+    token::permits::Permits,
+    wait_queue::{LeaseTerms, QueuePlace},
+};
 
 /// Returns a machine that found the lock busy at `at(0)`, and whose query found the TTL `left`.
 fn listening(options: &LockOptions, ticket: Option<&Ticket>, left: Option<Duration>) -> Acquire {
@@ -45,6 +49,23 @@ fn poller_only_asks_after_its_pauses_and_at_the_deadline() {
     let pauses = || attempts.windows(2).map(|pair| pair[1].since(pair[0]));
     let (least, most) = (pauses().min().unwrap(), pauses().max().unwrap());
     assert!((ms(50)..ms(55)).contains(&least) && (ms(145)..ms(150)).contains(&most));
+}
+
+#[test]
+fn pollers_neither_wait_for_local_callers_nor_delay_them() {
+    let queue = Arc::<WaitQueue>::default();
+    let (poller, plain) = (polling(ms(5_000), 60_000), request(30_000, 60_000));
+    let mut tickets = Vec::new();
+    for (options, asks) in [(&poller, true), (&plain, true), (&poller, true), (&plain, false)] {
+        let ticket = queue.join_lock(options).unwrap();
+        let mut machine = acquire(options, at(0)).with_ticket(Some(ticket.view()));
+        assert_eq!(matches!(machine.poll(at(0)), Step::Send { .. }), asks, "{}", tickets.len());
+        tickets.push(ticket);
+    }
+    // The last caller stands behind the second one, and would not learn of a lease.
+    let terms = LeaseTerms { ttl: plain.ttl, confirm: None };
+    let place = QueuePlace { token: token("poller"), lease_start: at(0) };
+    assert!(!tickets[2].view().transfer_place(terms, place));
 }
 
 #[test]
