@@ -15,7 +15,6 @@ use super::{
     checker::index,
     client::ConnectionRole,
     clock::TrueTime,
-    guarantees::MAX_FREE_TIME,
     mutations::Mutation,
     network::Call,
     release::MAX_ROUNDS,
@@ -26,6 +25,10 @@ use super::{
 
 /// The rest of a leader's time in which a mutation elects the next one.
 const EARLY: Duration = Duration::from_millis(100);
+
+/// The longest time until an observer that polls reports a change. The reply to its last read is late (40 ms), it pauses (200 ms),
+/// opens a connection (160 ms), and reads (80 ms). The rest is for timers.
+const MAX_OBSERVER_DELAY: Duration = Duration::from_millis(490);
 
 /// The observer of an election.
 pub(super) struct Observer {
@@ -163,7 +166,7 @@ impl Simulation {
             }
             let since = observer.leader.1.max(client.stalled_until);
             let is_late = observer.reported != Some(leader)
-                && self.now.since(since) > MAX_FREE_TIME
+                && self.now.since(since) > MAX_OBSERVER_DELAY
                 && !client.closed
                 && !client.dead;
             if is_late {
