@@ -15,6 +15,7 @@ use super::{
     checker::index,
     client::ConnectionRole,
     clock::TrueTime,
+    guarantees::MAX_FREE_TIME,
     mutations::Mutation,
     network::Call,
     release::MAX_ROUNDS,
@@ -28,7 +29,7 @@ const EARLY: Duration = Duration::from_millis(100);
 
 /// The longest time until an observer that polls reports a change. The reply to its last read is late (40 ms), it pauses (200 ms),
 /// opens a connection (160 ms), and reads (80 ms). The rest is for timers.
-const MAX_OBSERVER_DELAY: Duration = Duration::from_millis(490);
+const MAX_POLLING_DELAY: Duration = Duration::from_millis(490);
 
 /// The observer of an election.
 pub(super) struct Observer {
@@ -42,6 +43,8 @@ pub(super) struct Observer {
     term: u64,
     /// The leader that it reported last. The outer `None` is an unknown one.
     reported: Option<Option<usize>>,
+    /// Whether the server answered its last read on the tracking connection, and so pushes the next change.
+    is_tracking: bool,
     /// The leader on the server, and since when.
     leader: (Option<usize>, TrueTime),
 }
@@ -55,8 +58,16 @@ impl Simulation {
             let changes = Arc::new(client.queue.observe(self.keys[key].clone()));
             let machine = LeaderWatch::new(Arc::clone(&changes), client.limit);
             let (reported, leader) = (None, (None, TrueTime(0)));
-            client.observer =
-                Some(Observer { machine, changes, key, alarm: 0, term: 0, reported, leader });
+            client.observer = Some(Observer {
+                machine,
+                changes,
+                key,
+                alarm: 0,
+                term: 0,
+                reported,
+                is_tracking: false,
+                leader,
+            });
             self.notify_observer(at);
         }
     }
@@ -132,6 +143,7 @@ impl Simulation {
         let client = &mut self.clients[at];
         let now = client.clock.at(self.now);
         if let Some(observer) = &mut client.observer {
+            observer.is_tracking = call.owner.role() == ConnectionRole::Listener && reply.is_ok();
             observer.machine.handle(Event::Reply(call.id, reply), now);
             self.poll_observer(at);
         }
@@ -165,8 +177,9 @@ impl Simulation {
                 observer.leader = (leader, self.now);
             }
             let since = observer.leader.1.max(client.stalled_until);
+            let limit = if observer.is_tracking { MAX_FREE_TIME } else { MAX_POLLING_DELAY };
             let is_late = observer.reported != Some(leader)
-                && self.now.since(since) > MAX_OBSERVER_DELAY
+                && self.now.since(since) > limit
                 && !client.closed
                 && !client.dead;
             if is_late {
