@@ -20,6 +20,7 @@ use tokio::{
 use super::{
     Client,
     bare::{RELEASE, Script, TOKEN, check, connect, set},
+    counters::Excas,
 };
 use crate::section::{Mode, Section};
 
@@ -80,7 +81,7 @@ impl Client for Pipelined {
 
 /// A counter whose callers share an `EXCAS`. The task that writes also adds, and nothing is decoded or encoded for a caller.
 pub(super) struct SharedWrite {
-    connection: MultiplexedConnection,
+    counter: Excas,
     callers: mpsc::UnboundedSender<oneshot::Sender<()>>,
     /// The other end of `callers`, until the key is known.
     queued: Mutex<Option<mpsc::UnboundedReceiver<oneshot::Sender<()>>>>,
@@ -89,7 +90,7 @@ pub(super) struct SharedWrite {
 impl SharedWrite {
     pub(super) async fn connect(url: &str) -> Result<Self> {
         let (callers, queued) = mpsc::unbounded_channel();
-        Ok(Self { connection: connect(url, true).await?, callers, queued: Some(queued).into() })
+        Ok(Self { counter: Excas(connect(url, true).await?), callers, queued: Some(queued).into() })
     }
 }
 
@@ -112,10 +113,10 @@ async fn write(
 
 #[async_trait]
 impl Client for SharedWrite {
-    async fn prepare(&self, key: &str, _: Mode) -> Result<()> {
-        cmd("EXSET").arg(key).arg(0).exec_async(&mut self.connection.clone()).await?;
+    async fn prepare(&self, key: &str, mode: Mode) -> Result<()> {
+        self.counter.prepare(key, mode).await?;
         let queued = self.queued.lock().expect("no panic").take().context("a second key")?;
-        task::spawn(write(self.connection.clone(), key.into(), queued));
+        task::spawn(write(self.counter.0.clone(), key.into(), queued));
         Ok(())
     }
 
@@ -126,8 +127,6 @@ impl Client for SharedWrite {
     }
 
     async fn count(&self, key: &str) -> Result<Option<u64>> {
-        let (count, _): (u64, u64) =
-            cmd("EXGET").arg(key).query_async(&mut self.connection.clone()).await?;
-        Ok(Some(count))
+        self.counter.count(key).await
     }
 }
