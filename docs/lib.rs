@@ -57,9 +57,6 @@ mod guide_migration {}
 #[doc = include_str!("guide/troubleshooting.md")]
 mod guide_troubleshooting {}
 
-#[doc = include_str!("reference/tasks.md")]
-mod reference_tasks {}
-
 #[doc = include_str!("reference/options.md")]
 mod reference_options {}
 

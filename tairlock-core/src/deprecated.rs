@@ -1,6 +1,6 @@
 //! The names that release af42542 had for the core's types, so that its programs still compile.
 //!
-//! Both drivers export them. `tests/compat/tests/compat/old_names.rs` uses each, and `docs/guide/upgrading.md` lists them.
+//! Both drivers export them. `tests/compat/tests/compat/old_names.rs` uses each.
 #![allow(missing_docs, non_upper_case_globals)]
 
 use std::{collections::HashSet, sync::Arc, time::Duration};

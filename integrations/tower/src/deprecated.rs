@@ -1,6 +1,6 @@
 //! The names that release af42542 had, so that its programs still compile.
 //!
-//! `tests/compat/tests/compat/old_names.rs` uses each, and `docs/guide/upgrading.md` lists them.
+//! `tests/compat/tests/compat/old_names.rs` uses each.
 #![allow(deprecated, missing_docs, non_upper_case_globals)]
 
 use bytes::Bytes;

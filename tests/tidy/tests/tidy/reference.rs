@@ -49,7 +49,7 @@ fn every_option_has_a_row() {
     let of_attributes = attribute_options();
     assert!(of_attributes.len() > 25, "{of_attributes:?}");
     let mut all = of_attributes;
-    // The page on upgrades lists the deprecated options.
+    // A deprecated option needs no row: its warning names the successor.
     for file in published().iter().filter(|file| file.name() != "deprecated.rs") {
         for start in ["macro_rules! __", "impl ClientBuilder {"] {
             all.extend(methods(&file.text, start));
