@@ -1,10 +1,10 @@
-//! Runs every command of the shops' READMEs, and compares its output with the README's.
+//! Runs every command of the shop's README on both frameworks, and compares its output with the README's.
 
 use std::{net::SocketAddr, path::Path, process::Command};
 
 use tairlock_tests::program::Program;
 
-use crate::services::{FRAMEWORKS, Framework};
+use crate::services::FRAMEWORKS;
 
 struct Step {
     command: String,
@@ -42,15 +42,11 @@ fn run(step: &Step, addr: SocketAddr) -> String {
 
 #[test]
 fn readme_commands_print_what_the_readme_shows() {
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../integrations/axum/examples/shop/README.md");
+    let steps = steps(&std::fs::read_to_string(path).expect("a README"));
+    assert!(steps.len() >= 10, "{} steps", steps.len());
     for framework in FRAMEWORKS {
-        let folder = match framework {
-            Framework::Axum => "axum",
-            Framework::Actix => "actix",
-        };
-        let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join(format!("../integrations/{folder}/examples/shop/README.md"));
-        let steps = steps(&std::fs::read_to_string(path).expect("a README"));
-        assert!(steps.len() >= 10, "{framework:?}: {} steps", steps.len());
         let mut shop = framework.start_shop(None, 5);
         for step in &steps {
             let output = run(step, shop.addr);
