@@ -1,6 +1,7 @@
 //! [`Key`]: the name of a lock or value, any non-empty byte string up to [`Key::MAX_LEN`].
 
 pub mod builder;
+pub mod escape;
 pub mod slot;
 
 use std::{fmt, sync::Arc};
@@ -62,20 +63,7 @@ impl Key {
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const SHOWN: usize = 128;
-        let shown = &self.0[..self.0.len().min(SHOWN)];
-        for chunk in shown.utf8_chunks() {
-            // Text without control characters is written at once: most keys have none, and spans show every key.
-            for part in chunk.valid().split_inclusive(char::is_control) {
-                let printable = part.trim_end_matches(char::is_control);
-                f.write_str(printable)?;
-                for c in part[printable.len()..].chars() {
-                    write!(f, "{}", c.escape_default())?;
-                }
-            }
-            for byte in chunk.invalid() {
-                write!(f, "\\x{byte:02x}")?;
-            }
-        }
+        write!(f, "{}", escape::Escaped(&self.0[..self.0.len().min(SHOWN)]))?;
         if self.0.len() > SHOWN { write!(f, "… ({} bytes)", self.0.len()) } else { Ok(()) }
     }
 }
