@@ -2,8 +2,12 @@
 //!
 //! Everything else is an expression of type `Duration`.
 
+use std::time::Duration;
+
 use proc_macro2::Span;
-use syn::{BinOp, Error, Expr, ExprLit, ExprUnary, Lit, LitStr, Result, UnOp, spanned::Spanned};
+use syn::{BinOp, Error, Expr, ExprLit, ExprUnary, Lit, Result, UnOp, spanned::Spanned};
+
+use super::time_grammar::{self, ParsedTime, TimeError, UNIT_NAMES};
 
 /// A time as it was written.
 pub(crate) enum Time {
@@ -38,19 +42,6 @@ pub(crate) const MIN_HOLD: DurationRange =
 pub(crate) const POLL_INTERVAL: DurationRange =
     DurationRange { option: "poll_interval", millis: 1..=u64::MAX, range: "1 ms or longer" };
 
-const UNITS: [(&str, u128); 8] = [
-    ("ns", 1),
-    ("us", 1_000),
-    ("µs", 1_000),
-    ("ms", 1_000_000),
-    ("s", 1_000_000_000),
-    ("m", 60_000_000_000),
-    ("h", 3_600_000_000_000),
-    ("d", 86_400_000_000_000),
-];
-
-const SECOND: u128 = 1_000_000_000;
-
 impl DurationRange {
     /// Returns the time that `expr` describes. A literal is checked.
     pub(crate) fn check(&self, expr: Expr) -> Result<Time> {
@@ -78,7 +69,7 @@ impl DurationRange {
 
     fn literal(&self, lit: &Lit) -> Result<Time> {
         let (digits, suffix) = match lit {
-            Lit::Str(text) => return self.text(text),
+            Lit::Str(text) => return self.text(&text.value(), text.value().trim(), lit.span()),
             Lit::Int(int) => (int.base10_digits(), int.suffix()),
             Lit::Float(float) => (float.base10_digits(), float.suffix()),
             _ => {
@@ -92,42 +83,37 @@ impl DurationRange {
             || matches!(suffix.as_bytes(), [b'u' | b'i' | b'f', rest @ ..]
                 if rest == b"size" || (!rest.is_empty() && rest.iter().all(u8::is_ascii_digit)));
         if !is_type {
-            let message = if UNITS.iter().any(|(unit, _)| *unit == suffix) {
+            let message = if time_grammar::unit(suffix).is_some() {
                 format!("a unit goes into quotes: `{} = \"{digits}{suffix}\"`", self.option)
             } else {
                 format!("`{suffix}` is not a unit: {}", self.forms())
             };
             return Err(Error::new(lit.span(), message));
         }
-        self.in_range(millis(digits, SECOND), &format!("{digits} s"), lit.span())
+        self.text(digits, &format!("{digits} s"), lit.span())
     }
 
-    fn text(&self, lit: &LitStr) -> Result<Time> {
-        let error = |message: String| Err(Error::new(lit.span(), message));
-        let value = lit.value();
-        let text = value.trim();
-        if let Some(rest) = text.strip_prefix('-')
-            && rest.starts_with(|c: char| c.is_ascii_digit())
-        {
-            return error(format!("`{}` cannot be negative: it is {}", self.option, self.range));
-        }
-        let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-        let (digits, unit) = (&text[..end], text[end..].trim_start());
-        if digits.parse::<f64>().is_err() {
-            return error(format!("`{text}` is not a time: {}", self.forms()));
-        }
-        if unit.is_empty() {
-            return error(format!(
-                "the unit is missing: write `{0} = {digits}` or `{0} = \"{digits}s\"` for seconds, \
-                 or another unit ({1})",
-                self.option,
-                units(),
-            ));
-        }
-        let Some((_, nanos)) = UNITS.iter().find(|(name, _)| *name == unit) else {
-            return error(format!("`{unit}` is not a unit: use one of {}", units()));
+    /// Checks `text`, which messages call `given`.
+    fn text(&self, text: &str, given: &str, span: Span) -> Result<Time> {
+        let message = match time_grammar::parse(text) {
+            // A macro cannot warn.
+            Ok(ParsedTime { doubt: Some(doubt), .. }) => format!("`{given}` is unclear: {doubt}"),
+            Ok(ParsedTime { time: Duration::MAX, .. }) => {
+                return self.in_range(Some(u64::MAX), given, span);
+            }
+            Ok(ParsedTime { time, .. }) => {
+                return self.in_range(time.as_millis().try_into().ok(), given, span);
+            }
+            Err(TimeError::TooLong) => return self.in_range(None, given, span),
+            Err(TimeError::Negative) => {
+                format!("`{}` cannot be negative: it is {}", self.option, self.range)
+            }
+            Err(TimeError::Malformed) => format!("`{given}` is not a time: {}", self.forms()),
+            Err(TimeError::UnknownUnit(unit)) => {
+                format!("`{unit}` is not a unit: use one of {UNIT_NAMES}")
+            }
         };
-        self.in_range(millis(digits, *nanos), text, lit.span())
+        Err(Error::new(span, message))
     }
 
     fn in_range(&self, millis: Option<u64>, given: &str, span: Span) -> Result<Time> {
@@ -147,8 +133,7 @@ impl DurationRange {
         format!(
             "write seconds (`{0} = 5`, `{0} = 0.5`), text with a unit (`{0} = \"1500ms\"`; {1}), or \
              an expression of type `Duration`",
-            self.option,
-            units(),
+            self.option, UNIT_NAMES,
         )
     }
 }
@@ -171,35 +156,6 @@ fn whole_seconds(expr: &Expr) -> Option<u64> {
         }
         _ => None,
     }
-}
-
-fn units() -> String {
-    let names: Vec<_> = UNITS.iter().map(|(name, _)| format!("`{name}`")).collect();
-    names.join(", ")
-}
-
-/// Returns `digits` times `unit` nanoseconds in whole milliseconds, rounded down, if that fits.
-///
-/// `digits` is decimal and may have a point and an exponent. The arithmetic is in integers, because
-/// `0.57_f64 * 1000.0` is below 570.
-fn millis(digits: &str, unit: u128) -> Option<u64> {
-    let (mantissa, exponent) = match digits.split_once(['e', 'E']) {
-        Some((mantissa, exponent)) => (mantissa, exponent.parse::<i32>().ok()?),
-        None => (digits, 0),
-    };
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    // Further digits are below a nanosecond in every unit.
-    let fraction = &fraction[..fraction.len().min(18)];
-    let number: u128 = format!("0{whole}{fraction}").parse().ok()?;
-    let shift = exponent.checked_sub(i32::try_from(fraction.len()).ok()?)?;
-    let scale = 10_u128.checked_pow(shift.unsigned_abs());
-    let nanos = match (shift < 0, scale) {
-        _ if number == 0 => 0,
-        (true, Some(scale)) => number.checked_mul(unit)? / scale,
-        (true, None) => 0,
-        (false, scale) => number.checked_mul(unit)?.checked_mul(scale?)?,
-    };
-    u64::try_from(nanos / 1_000_000).ok()
 }
 
 #[cfg(test)]
@@ -238,10 +194,16 @@ mod tests {
             ("\"10999us\"", 10),
             ("\"10999999ns\"", 10),
             ("\"10000µs\"", 10),
+            ("\"5\"", 5_000),
+            ("\".5s\"", 500),
+            ("\"0.001h\"", 3_600),
+            ("\"5min\"", 300_000),
+            ("\"1m30s\"", 90_000),
         ] {
             assert_eq!(check(&TTL, source), Ok(Some(millis)), "{source}");
         }
         assert_eq!(check(&WAIT, "0"), Ok(Some(0)));
+        assert_eq!(check(&WAIT, "\"forever\""), Ok(Some(u64::MAX)));
         assert_eq!(check(&WAIT, "\"0s\""), Ok(Some(0)));
         assert_eq!(check(&WAIT, "1e-400"), Ok(Some(0)));
     }
@@ -272,16 +234,16 @@ mod tests {
             ("\"250us\"", "out of range"),
             ("\"9ms\"", "out of range"),
             ("\"25d\"", "out of range"),
-            ("\"5\"", "unit is missing"),
-            ("\"5 sec\"", "`sec` is not a unit"),
+            ("\"5M\"", "`M` means months"),
+            ("\"1 5s\"", "are one number"),
             ("\"5S\"", "`S` is not a unit"),
             ("\"NaN\"", "is not a time"),
-            ("\"inf\"", "is not a time"),
+            ("\"forever\"", "out of range"),
             ("\"\"", "is not a time"),
             ("\".\"", "is not a time"),
             ("\"1.2.3s\"", "is not a time"),
             ("5s", "goes into quotes: `ttl = \"5s\"`"),
-            ("5secs", "`secs` is not a unit"),
+            ("5moons", "`moons` is not a unit"),
             ("true", "is not a time"),
             ("b\"5s\"", "is not a time"),
             ("'5'", "is not a time"),

@@ -14,4 +14,5 @@ pub(crate) mod literal;
 pub(crate) mod option_table;
 pub(crate) mod option_values;
 mod runtime_entry;
+mod time_grammar;
 pub(crate) mod validate;

@@ -7,7 +7,7 @@ async fn several(a: u8, b: u8) -> Result<u8, Error> {
     Ok(a + b)
 }
 
-#[distributed_lock(ttl = "1y")]
+#[distributed_lock(ttl = "1x")]
 #[distributed_lock(key = "")]
 const fn stacked() -> u8 {
     5

@@ -1,11 +1,11 @@
 use tairlock::{Error, distributed_lock};
 
-#[distributed_lock(key = "a", ttl = "5")]
-async fn no_unit() -> Result<(), Error> {
+#[distributed_lock(key = "a", ttl = "5M")]
+async fn months() -> Result<(), Error> {
     Ok(())
 }
 
-#[distributed_lock(key = "a", ttl = "5 sec")]
+#[distributed_lock(key = "a", ttl = "5 sek")]
 async fn unknown_unit() -> Result<(), Error> {
     Ok(())
 }
@@ -15,7 +15,7 @@ async fn no_quotes() -> Result<(), Error> {
     Ok(())
 }
 
-#[distributed_lock(key = "a", ttl = 5sec)]
+#[distributed_lock(key = "a", ttl = 5sek)]
 async fn no_quotes_and_unknown() -> Result<(), Error> {
     Ok(())
 }
@@ -27,6 +27,11 @@ async fn no_number() -> Result<(), Error> {
 
 #[distributed_lock(key = "a", wait = true)]
 async fn no_time() -> Result<(), Error> {
+    Ok(())
+}
+
+#[distributed_lock(key = "a", ttl = "1 5s")]
+async fn split_number() -> Result<(), Error> {
     Ok(())
 }
 
