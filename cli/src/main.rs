@@ -22,7 +22,7 @@ mod watch;
 use std::{io, process::ExitCode};
 
 use arguments::{Arguments, Command};
-use clap::Parser as _;
+use clap::{CommandFactory as _, Parser as _, builder::Styles};
 use tokio::runtime::Builder;
 
 fn main() -> ExitCode {
@@ -34,14 +34,15 @@ fn main() -> ExitCode {
     execute(&arguments).unwrap_or_else(|error| on_error(&error, json))
 }
 
-/// Prints the help or a usage error, which may repeat a URL with its password.
+/// Prints the help or a usage error, which may repeat any argument.
 fn on_usage(error: &clap::Error) -> ExitCode {
-    let text = error.render().ansi().to_string();
     if error.use_stderr() {
-        anstream::eprint!("{}", output::without_passwords(&text));
+        // Without styles, every escape sequence in the text comes from an argument.
+        let plain = Arguments::command().styles(Styles::plain()).try_get_matches().err();
+        output::report_usage(&plain.as_ref().unwrap_or(error).render().ansi().to_string());
         return ExitCode::from(exit_code::FAILED);
     }
-    _ = output::print(&text);
+    _ = output::print(&error.render().ansi().to_string());
     ExitCode::SUCCESS
 }
 
@@ -51,10 +52,9 @@ fn on_error(error: &anyhow::Error, json: bool) -> ExitCode {
         // The reader, such as `head`, has seen enough.
         return ExitCode::SUCCESS;
     }
-    let text = format!("{error:#}");
+    let text = error.downcast_ref().map_or_else(|| format!("{error:#}"), output::with_flags);
     if json {
-        let text = output::without_passwords(&text);
-        anstream::eprintln!("{}", serde_json::json!({ "error": text }));
+        _ = output::eprint_json(&serde_json::json!({ "error": output::without_passwords(&text) }));
     } else {
         output::report(&text);
     }
@@ -71,8 +71,10 @@ fn execute(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         Command::Watchdog(watchdog) => return run::watch(watchdog),
         #[cfg(target_os = "linux")]
         Command::Launch(launch) => return Ok(run::launch(launch)),
+        #[cfg(target_os = "linux")]
+        Command::Witness => run::witness()?,
         #[cfg(not(target_os = "linux"))]
-        Command::Run(_) | Command::Watchdog(_) | Command::Launch(_) => {
+        Command::Run(_) | Command::Watchdog(_) | Command::Launch(_) | Command::Witness => {
             anyhow::bail!("`run` needs Linux, whose kernel ends the command with its supervisor")
         }
         Command::Doctor => return single()?.block_on(doctor::doctor(target, json)),

@@ -9,7 +9,7 @@ use crate::{
     arguments::{ReleaseArguments, TargetArguments},
     deployment::{Source, connect_sources},
     inspect::query,
-    output::{HolderRecord, print, print_json},
+    output::{HolderRecord, print, print_json, shown},
 };
 
 /// Releases each lock, and prints the holder that it had.
@@ -55,12 +55,12 @@ async fn force_release(sources: &[Source], key: &[u8]) -> Vec<anyhow::Result<Hol
 /// Asks whether to take the lock from its holder.
 fn is_confirmed(record: &HolderRecord) -> anyhow::Result<bool> {
     if !io::stdin().is_terminal() {
-        bail!("nobody can confirm the release of {:?}; add --yes", record.key);
+        bail!("nobody can confirm the release of \"{}\"; add --yes", shown(&record.key));
     }
     let holder = record.holder_text();
     anstream::eprint!(
-        "Take lock {:?} from {holder}, which may still be at work? [y/N] ",
-        record.key
+        "Take lock \"{}\" from {holder}, which may still be at work? [y/N] ",
+        shown(&record.key)
     );
     io::stderr().flush()?;
     let mut answer = String::new();

@@ -2,13 +2,17 @@
 
 mod target;
 mod time;
+mod time_grammar;
 
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 
+use crate::exit_code;
+
 pub(crate) use target::{TargetArguments, VARIABLES};
+pub(crate) use time::FOREVER;
 use time::duration;
 
 /// The exit codes, as the help and the man page list them.
@@ -70,6 +74,9 @@ pub(crate) enum Command {
     /// Replaces this process by a command that ends with its parent.
     #[command(hide = true)]
     Launch(LaunchArguments),
+    /// Tells the watchdog which signals the command's process group has received.
+    #[command(hide = true)]
+    Witness,
 }
 
 /// The arguments of `run`.
@@ -82,37 +89,88 @@ pub(crate) struct RunArguments {
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
     pub(crate) ttl: Duration,
 
-    /// How long to wait for a busy lock; 0 is one attempt.
-    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = duration)]
+    /// How long to wait for the server and for a busy lock; 0 is one attempt, and `forever` has no limit.
+    #[arg(long, short, value_name = "TIME", default_value = "3s", value_parser = duration)]
+    #[arg(default_value_ifs = [("skip", "true", "0"), ("no_wait", "true", "0")])]
     pub(crate) wait: Duration,
 
-    /// Does nothing, and succeeds, if the lock is busy.
-    #[arg(long, conflicts_with = "wait")]
+    /// The same as `--wait 0`.
+    #[arg(long, short, alias = "nonblock", conflicts_with = "wait")]
+    no_wait: bool,
+
+    /// Does nothing, and succeeds, if the lock is busy; it waits only with `--wait`.
+    #[arg(long)]
     pub(crate) skip: bool,
+
+    /// The exit code if the lock is busy.
+    #[arg(long, short = 'E', value_name = "CODE", default_value_t = exit_code::BUSY, conflicts_with = "skip")]
+    pub(crate) busy_code: u8,
+
+    /// Holds a read/write lock as one of its readers.
+    #[arg(long, short = 's', alias = "shared", group = "kind")]
+    pub(crate) read: bool,
+
+    /// Holds a read/write lock as its writer.
+    #[arg(long, short = 'x', alias = "exclusive", group = "kind")]
+    pub(crate) write: bool,
+
+    /// Holds a permit of a semaphore that has this many.
+    #[arg(long, value_name = "N", group = "kind")]
+    pub(crate) permits: Option<u32>,
+
+    /// How many of the semaphore's permits to hold.
+    #[arg(long, value_name = "N", default_value = "1", requires = "permits")]
+    #[arg(conflicts_with_all = ["read", "write"])]
+    pub(crate) take: u32,
 
     /// How long the lock stays busy at least, even if the command ends earlier.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) min_hold: Option<Duration>,
 
-    /// How long the command may run; then it is ended, as if the lock was lost.
+    /// The longest hold, at least `--ttl`. The command is ended before, by up to 30 % of the TTL.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) max_hold: Option<Duration>,
 
     /// The environment variable that passes the fencing token to the command.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = variable_name)]
     pub(crate) fence_env: Option<String>,
 
     /// How long the command has between SIGTERM and SIGKILL, at most a fifth of the TTL if the server is unreachable.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
     pub(crate) kill_after: Duration,
 
+    /// How long the processes that the command leaves behind may go on, under the lock, before they are ended.
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
+    pub(crate) linger: Duration,
+
     /// Leaves the variables that name the server, with its password, in the command's environment.
     #[arg(long)]
     pub(crate) keep_env: bool,
 
+    /// A line for `sh -c`, in place of the command.
+    #[arg(long, short = 'c', value_name = "LINE", conflicts_with = "command")]
+    shell: Option<OsString>,
+
     /// The command and its arguments.
-    #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
-    pub(crate) command: Vec<OsString>,
+    #[arg(required_unless_present = "shell", trailing_var_arg = true)]
+    command: Vec<OsString>,
+}
+
+impl RunArguments {
+    /// Returns the program to run, and its arguments.
+    pub(crate) fn command(&self) -> Vec<OsString> {
+        match &self.shell {
+            Some(line) => vec!["sh".into(), "-c".into(), line.clone()],
+            None => self.command.clone(),
+        }
+    }
+}
+
+fn variable_name(text: &str) -> Result<String, &'static str> {
+    match text.is_empty() || text.contains('=') {
+        true => Err("write the name of a variable, such as FENCE"),
+        false => Ok(text.to_owned()),
+    }
 }
 
 /// The arguments of `inspect`.
@@ -192,6 +250,10 @@ pub(crate) struct WatchdogArguments {
     /// The time between SIGTERM and SIGKILL in milliseconds.
     #[arg(long)]
     pub(crate) kill_after: u64,
+
+    /// The time between the command's end and SIGTERM to its other processes in milliseconds.
+    #[arg(long)]
+    pub(crate) linger: u64,
 
     /// The command and its arguments.
     #[arg(required = true, last = true)]

@@ -12,7 +12,10 @@ use tairlock_core::{
     redis::{address, open_all, sentinel_master, split_urls, tls::choose_cryptography},
 };
 
-use crate::{arguments::TargetArguments, output::report};
+use crate::{
+    arguments::TargetArguments,
+    output::{report, shown},
+};
 pub(crate) use nodes::NodeConnection;
 
 /// The servers, by the way in which they work together.
@@ -79,7 +82,10 @@ fn warn_once(ignored: Option<String>, prefix: &str) {
         }
         // It is not trimmed, because running programs with the same setting have their locks under it.
         if prefix.trim() != prefix {
-            report(&format!("the prefix {prefix:?} has white space, which is part of every key"));
+            report(&format!(
+                "the prefix \"{}\" has white space, which is part of every key",
+                shown(prefix)
+            ));
         }
     });
 }
@@ -167,6 +173,14 @@ impl Certificates {
         let Some(certificates) = &self.0 else { return Ok(client) };
         if !has_tls(&client) {
             bail!("certificates need TLS; write rediss:// in place of redis://");
+        }
+        let address = client.get_connection_info().addr();
+        if certificates.root_cert.is_some()
+            && matches!(address, ConnectionAddr::TcpTls { insecure: true, .. })
+        {
+            bail!(
+                "`#insecure` checks no certificate, so --ca would have no effect; remove one of them"
+            );
         }
         // The error of redis-rs is about the certificates, and names neither user nor password.
         redis::Client::build_with_tls(client.get_connection_info().clone(), certificates.clone())

@@ -1,9 +1,11 @@
 //! A lock and its holder, as a record.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use serde::Serialize;
 use tairlock::Holder;
+
+use super::text::{duration, key_field, millis, shown, timestamp};
 
 /// A lock and its holder.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -33,11 +35,11 @@ impl HolderRecord {
         let text = |text: &str| text.to_owned();
         Self {
             server: None,
-            key: shown(key),
+            key: key_field(key),
             held: holder.is_some(),
             holder: holder.and_then(Holder::label).map(text),
             foreign: holder.and_then(Holder::foreign).map(text),
-            since: holder.and_then(Holder::since).map(timestamp),
+            since: holder.and_then(Holder::since).and_then(timestamp),
             remaining_ms: holder.and_then(Holder::remaining).map(millis),
             waiters,
         }
@@ -47,7 +49,7 @@ impl HolderRecord {
     pub(crate) fn holder_text(&self) -> String {
         match (&self.holder, &self.foreign) {
             _ if !self.held => "free".to_owned(),
-            (Some(label), _) => label.clone(),
+            (Some(label), _) => shown(label),
             (None, Some(value)) => format!("another program: {value}"),
             (None, None) => "a client without a label".to_owned(),
         }
@@ -62,35 +64,10 @@ impl HolderRecord {
         let waiters = self.waiters.map_or_else(unknown, |count| count.to_string());
         let since = self.since.clone().unwrap_or_else(unknown);
         let server = self.server.iter().map(|server| format!(" on {server}"));
-        let key = std::iter::once(self.key.clone()).chain(server).collect();
+        let key = std::iter::once(shown(&self.key)).chain(server).collect();
         [key, self.holder_text(), since, remaining, waiters]
     }
 
     /// The heads of a table of records.
     pub(crate) const HEAD: [&str; 5] = ["KEY", "HOLDER", "SINCE", "REMAINING", "WAITERS"];
-}
-
-/// Returns a key as text, with other bytes escaped.
-pub(crate) fn shown(key: &[u8]) -> String {
-    str::from_utf8(key)
-        .ok()
-        .filter(|key| !key.chars().any(char::is_control))
-        .map_or_else(|| key.escape_ascii().to_string(), str::to_owned)
-}
-
-/// Returns whole milliseconds.
-pub(crate) fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
-fn duration(time: Duration) -> String {
-    if time < Duration::from_secs(120) {
-        format!("{:.1} s", time.as_secs_f64())
-    } else {
-        humantime::format_duration(Duration::from_secs(time.as_secs())).to_string()
-    }
-}
-
-fn timestamp(time: SystemTime) -> String {
-    humantime::format_rfc3339_seconds(time).to_string()
 }

@@ -1,8 +1,10 @@
 //! The output: records as text or as JSON, tables, and messages without passwords.
 
+mod errors;
 mod holder;
 mod progress;
 mod table;
+mod text;
 
 use std::{
     env,
@@ -11,9 +13,11 @@ use std::{
 
 use serde::Serialize;
 
-pub(crate) use holder::{HolderRecord, millis, shown};
+pub(crate) use errors::with_flags;
+pub(crate) use holder::HolderRecord;
 pub(crate) use progress::Progress;
 pub(crate) use table::Table;
+pub(crate) use text::{duration, key_field, millis, shown};
 
 /// Prints `text`, without colours unless a terminal reads them.
 pub(crate) fn print(text: &str) -> io::Result<()> {
@@ -24,14 +28,33 @@ pub(crate) fn print(text: &str) -> io::Result<()> {
 
 /// Prints `record` as one line of JSON.
 pub(crate) fn print_json(record: &impl Serialize) -> anyhow::Result<()> {
-    let line = serde_json::to_string(record)?;
-    Ok(print(&(line + "\n"))?)
+    Ok(print(&text::json_line(record)?)?)
 }
 
-/// Prints a message to the standard error.
+/// Prints `record` as one line of JSON to the standard error.
+pub(crate) fn eprint_json(record: &impl Serialize) -> anyhow::Result<()> {
+    eprint(&text::json_line(record)?);
+    Ok(())
+}
+
+/// Prints a message to the standard error, as one line.
 pub(crate) fn report(message: &str) {
+    eprint(&format!("tairlock: {}\n", text::visible(&without_passwords(message))));
+}
+
+/// Prints a usage error, which has several lines.
+pub(crate) fn report_usage(usage: &str) {
+    let arguments = env::args_os().map(|argument| argument.to_string_lossy().into_owned());
+    let usage = arguments
+        .filter(|argument| argument.contains('\n') && argument.trim() != "")
+        .fold(without_passwords(usage), |usage, it| usage.replace(&it, &text::visible(&it)));
+    usage.split_terminator('\n').for_each(|line| eprint(&(text::visible(line) + "\n")));
+}
+
+/// Prints `text` to the standard error, in one write.
+pub(crate) fn eprint(text: &str) {
     // The standard error may be closed.
-    _ = writeln!(anstream::stderr().lock(), "tairlock: {}", without_passwords(message));
+    _ = io::stderr().write_all(text.as_bytes());
 }
 
 /// Returns `text` without the user, the password and the options of each URL that this process was given.
@@ -57,9 +80,9 @@ fn without_secrets_of(given: &str, text: &str) -> String {
         // Either of the two may be part of a password.
         (Some(_), Some(_)) => format!("{slashes}***"),
     };
-    // Keys are shown as string literals.
-    let literal = format!("{rest:?}");
-    let forms = [rest, &literal[1..literal.len() - 1]];
+    // Keys are shown with escapes.
+    let escaped = text::shown(given);
+    let forms = [rest, escaped.split_once(":/").map_or(rest, |(_, rest)| rest)];
     forms.iter().fold(text.to_owned(), |text, form| {
         text.replace(&format!(":/{form}"), &format!(":/{shown}"))
     })
@@ -78,9 +101,12 @@ mod tests {
             ("redis://:p/ '\"@@h", "redis://***@h"),
             ("redis://u:p@h?password=p", "redis://***@h?***"),
             ("redis://u:57#p@h", "redis://***"),
+            ("redis://:p\\\n@h", "redis://***@h"),
             ("unix:///s?pass=p", "unix:///s?***"),
         ] {
-            let text = |url| format!("'{url}', {url:?}; write `redis://[user:password@]host`");
+            let text = |url| {
+                format!("'{url}', {}; write `redis://[user:password@]host`", super::shown(url))
+            };
             assert_eq!(without_secrets_of(given, &text(given)), text(shown));
         }
     }

@@ -4,6 +4,8 @@ use std::fmt::{self, Write as _};
 
 use anstyle::Style;
 
+use super::text::visible;
+
 /// A table with a head.
 pub(crate) struct Table {
     rows: Vec<Vec<String>>,
@@ -20,7 +22,7 @@ impl Table {
 
     /// Adds a row.
     pub(crate) fn add<const N: usize>(&mut self, row: [String; N]) {
-        self.rows.push(row.to_vec());
+        self.rows.push(row.map(|cell| visible(&cell)).to_vec());
     }
 
     fn width(&self, column: usize) -> usize {

@@ -8,7 +8,11 @@ use std::{
 
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 
-use crate::{arguments::LaunchArguments, exit_code, output::report};
+use crate::{
+    arguments::LaunchArguments,
+    exit_code,
+    output::{report, shown},
+};
 
 /// Replaces this process by the command. Returns only if that fails.
 pub(crate) fn launch(arguments: &LaunchArguments) -> ExitCode {
@@ -24,7 +28,7 @@ pub(crate) fn launch(arguments: &LaunchArguments) -> ExitCode {
         return ExitCode::from(exit_code::FAILED);
     }
     let error = Command::new(program).args(rest).exec();
-    report(&format!("cannot run {}: {error}", program.display()));
+    report(&format!("cannot run {}: {error}", shown(program.as_encoded_bytes())));
     if error.kind() == io::ErrorKind::NotFound {
         ExitCode::from(exit_code::NOT_FOUND)
     } else {

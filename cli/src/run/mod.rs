@@ -1,8 +1,9 @@
 //! `tairlock run`: a command under a lock.
 //!
-//! Three processes take part. `run` holds the lock, its watchdog ends the command in time, and the launcher becomes the
-//! command.
+//! `run` holds the lock, its watchdog ends the command in time, the launcher becomes the command, and the witness tells
+//! which signals the command has received already.
 
+mod acquire;
 mod deadlines;
 mod launcher;
 mod processes;
@@ -10,49 +11,63 @@ mod protocol;
 mod signals;
 mod supervisor;
 mod watchdog;
+mod witness;
 
 use std::{
     process::ExitCode,
     time::{Duration, Instant},
 };
 
+use rustix::process::getpid;
 use serde::Serialize;
-use tairlock::{Client, Error, Lock, LockGuard};
-use tokio::sync::mpsc::UnboundedReceiver;
+use signal_hook::{
+    consts::{SIGINT, SIGPIPE},
+    low_level::{emulate_default_handler, signal_name},
+};
+use tairlock::{Client, LockGuard};
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
     arguments::{RunArguments, TargetArguments},
-    deployment::connect,
     exit_code,
-    output::{HolderRecord, millis, report, shown},
+    output::{eprint, eprint_json, key_field, millis, report, shown, with_flags},
 };
+use acquire::{acquire, connect, report_busy};
 pub(crate) use launcher::launch;
-use signals::Received;
+use protocol::Outcome;
+use signals::Signals;
 use supervisor::{End, Supervisor};
 pub(crate) use watchdog::watch;
-
-/// The time after which a message names the holder of a busy lock.
-const QUIET: Duration = Duration::from_secs(1);
+pub(crate) use witness::witness;
 
 /// The end of `run`, as JSON.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct Record {
     key: String,
     /// `exited`, `lost`, `busy`, `skipped` or `interrupted`.
     outcome: &'static str,
     exit_code: u8,
+    /// The signal that ended the command or the wait.
+    signal: Option<i32>,
     /// The reason of a loss.
     reason: Option<String>,
+    /// The names of the processes that the command left behind, and that had to be ended.
+    ended: Vec<String>,
     fence: Option<u64>,
     waited_ms: u64,
     held_ms: Option<u64>,
 }
 
 impl Record {
-    /// Creates the record of a command that did not run.
-    fn of_none(key: &str, outcome: &'static str, exit_code: u8, waited: Duration) -> Self {
-        let (key, waited_ms) = (key.to_owned(), millis(waited));
-        Self { key, outcome, exit_code, reason: None, fence: None, waited_ms, held_ms: None }
+    fn new(arguments: &RunArguments, outcome: &'static str, code: u8, waited: Duration) -> Self {
+        let key = key_field(arguments.key.as_encoded_bytes());
+        Self { key, outcome, exit_code: code, waited_ms: millis(waited), ..Self::default() }
+    }
+
+    /// Creates the record of a wait that `signal` has ended.
+    fn interrupted(arguments: &RunArguments, signal: i32, waited: Duration) -> Self {
+        let code = exit_code::SIGNAL.saturating_add(signal.try_into().unwrap_or_default());
+        Self { signal: Some(signal), ..Self::new(arguments, "interrupted", code, waited) }
     }
 }
 
@@ -62,15 +77,31 @@ pub(crate) async fn run(
     target: &TargetArguments,
     json: bool,
 ) -> anyhow::Result<ExitCode> {
-    let mut signals = signals::listen()?;
-    let client = connect(target).await?;
-    let record = run_locked(arguments, &client, &mut signals).await;
-    // Waits for the release of a lock that was granted in the last moment.
-    client.close().await;
-    let record = record?;
+    let mut signals = Signals::listen()?;
+    if getpid().is_init() {
+        tokio::spawn(processes::reap_orphans(signal(SignalKind::child())?));
+    }
+    let began = Instant::now();
+    let record = tokio::select! {
+        signal = signals.next() => Record::interrupted(arguments, signal, began.elapsed()),
+        client = connect(target, arguments.wait) => {
+            let client = client?;
+            let record = run_locked(arguments, &client, began, &mut signals).await;
+            // Waits for the release of a lock that was granted in the last moment.
+            client.close().await;
+            record?
+        }
+    };
     if json {
-        // The standard output belongs to the command.
+        // The standard output belongs to the command. Its last line of errors may lack an end.
+        if record.held_ms.is_some() {
+            eprint("\n");
+        }
         eprint_json(&record)?;
+    }
+    // After Ctrl-C, bash stops a script only if its command has died of SIGINT. Process 1 cannot die of it.
+    if record.signal == Some(SIGINT) && signals.has_received(SIGINT) && !getpid().is_init() {
+        emulate_default_handler(SIGINT)?;
     }
     Ok(ExitCode::from(record.exit_code))
 }
@@ -78,88 +109,61 @@ pub(crate) async fn run(
 async fn run_locked(
     arguments: &RunArguments,
     client: &Client,
-    signals: &mut UnboundedReceiver<Received>,
+    began: Instant,
+    signals: &mut Signals,
 ) -> anyhow::Result<Record> {
-    let key = shown(arguments.key.as_encoded_bytes());
-    let began = Instant::now();
-    let lock = lock(arguments, client);
     let acquired = tokio::select! {
-        acquired = acquire(&lock, arguments, client) => acquired,
-        Some(signal) = signals.recv() => {
-            let code = exit_code::SIGNAL.saturating_add(signal.number.try_into().unwrap_or_default());
-            return Ok(Record::of_none(&key, "interrupted", code, began.elapsed()));
-        }
+        acquired = acquire(arguments, client, began) => acquired,
+        signal = signals.next() => return Ok(Record::interrupted(arguments, signal, began.elapsed())),
     };
     let waited = began.elapsed();
     let guard = match acquired {
         Ok(guard) => guard,
-        Err(error @ (Error::Busy { .. } | Error::TimedOut { .. })) => {
-            if arguments.skip {
-                return Ok(Record::of_none(&key, "skipped", 0, waited));
-            }
-            report(&error.to_string());
-            return Ok(Record::of_none(&key, "busy", exit_code::BUSY, waited));
+        Err(error) if error.is_busy() => {
+            report_busy(arguments, client, waited).await;
+            return Ok(match arguments.skip {
+                true => Record::new(arguments, "skipped", 0, waited),
+                false => Record::new(arguments, "busy", arguments.busy_code, waited),
+            });
         }
         Err(error) => return Err(error.into()),
     };
     let granted = Instant::now();
-    let end = Supervisor::start(guard.lease(), arguments)?.wait(signals).await?;
-    let (outcome, exit_code, reason) = match end {
-        End::Exited(code) => ("exited", code, None),
-        End::Lost(reason) => {
-            let reason =
-                reason.map_or("no renewal was confirmed in time".to_owned(), |it| it.to_string());
-            report(&format!("the command was ended, because lock {key:?} was lost: {reason}"));
-            ("lost", exit_code::LOST, Some(reason))
+    let record = match Supervisor::start(guard.lease(), arguments)?.wait(signals).await? {
+        End::Exited(outcome) => {
+            report_exit(&outcome, signals);
+            let Outcome { code, signal, ended, .. } = outcome;
+            Record { signal, ended, ..Record::new(arguments, "exited", code, waited) }
+        }
+        End::Lost(loss) => {
+            let key = shown(arguments.key.as_encoded_bytes());
+            report(&format!("the command was ended, because lock \"{key}\" was lost: {loss}"));
+            let reason = Some(loss.to_string());
+            Record { reason, ..Record::new(arguments, "lost", exit_code::LOST, waited) }
         }
     };
     let (fence, held_ms) = (guard.fence(), Some(millis(granted.elapsed())));
     release(guard).await;
-    let waited_ms = millis(waited);
-    Ok(Record { key, outcome, exit_code, reason, fence, waited_ms, held_ms })
+    Ok(Record { fence, held_ms, ..record })
 }
 
-fn lock(arguments: &RunArguments, client: &Client) -> Lock {
-    let wait = if arguments.skip { Duration::ZERO } else { arguments.wait };
-    let lock = client.lock(arguments.key.as_encoded_bytes()).ttl(arguments.ttl).wait(wait);
-    let lock = lock.fence(arguments.fence_env.is_some());
-    let lock = arguments.min_hold.into_iter().fold(lock, Lock::min_hold);
-    arguments.max_hold.into_iter().fold(lock, Lock::max_hold)
-}
-
-/// Waits for the lock, and names its holder if that takes long.
-async fn acquire(
-    lock: &Lock,
-    arguments: &RunArguments,
-    client: &Client,
-) -> Result<LockGuard, Error> {
-    let mut acquiring = std::pin::pin!(lock.acquire());
-    if let Ok(acquired) = tokio::time::timeout(QUIET, acquiring.as_mut()).await {
-        return acquired;
+/// Reports what the exit code does not tell, and what the caller has not asked for by a signal.
+fn report_exit(outcome: &Outcome, signals: &Signals) {
+    // A shell is silent about a closed pipe as well.
+    if let Some(signal) = outcome.signal.filter(|&it| it != SIGPIPE && !signals.has_received(it)) {
+        let name = signal_name(signal).map_or_else(|| format!("signal {signal}"), str::to_owned);
+        report(&format!("the command was ended by {name}"));
     }
-    let key = arguments.key.as_encoded_bytes();
-    let name_holder = async {
-        if let Ok(Some(holder)) = client.inspect(key).await {
-            let holder = HolderRecord::new(key, Some(&holder), None);
-            report(&format!("waiting for lock {:?}, held by {}", holder.key, holder.holder_text()));
-        }
-        std::future::pending().await
-    };
-    tokio::select! {
-        acquired = acquiring => acquired,
-        never = name_holder => never,
+    if !outcome.ended.is_empty() {
+        let remedy = if outcome.signal.is_none() { "; --linger gives them more time" } else { "" };
+        let names = outcome.ended.join(", ");
+        report(&format!("ended the processes that the command left behind: {names}{remedy}"));
     }
 }
 
 /// Releases the lock. The command has ended, so a failure costs others no more than the rest of the TTL.
 async fn release(guard: LockGuard) {
     if let Err(error) = guard.release().await {
-        report(&error.to_string());
+        report(&with_flags(&error));
     }
-}
-
-fn eprint_json(record: &Record) -> anyhow::Result<()> {
-    let line = serde_json::to_string(record)?;
-    anstream::eprintln!("{line}");
-    Ok(())
 }

@@ -1,10 +1,12 @@
 //! The processes below this one, and signals to them.
 
-use std::{collections::HashSet, fs};
+use std::{collections::HashMap, fs};
 
 use rustix::process::{
     Pid, PidfdFlags, Signal, WaitOptions, getpid, kill_process, pidfd_open, pidfd_send_signal, wait,
 };
+
+use crate::output::shown;
 
 /// A process and its parent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,8 +21,8 @@ pub(super) fn children() -> Vec<Pid> {
     all().into_iter().filter(|process| process.parent == own).map(|process| process.id).collect()
 }
 
-/// Sends SIGTERM to every process below this one that is not in `signaled`, and adds it there.
-pub(super) fn terminate_descendants(signaled: &mut HashSet<Pid>) {
+/// Sends SIGTERM to every process below this one that is not in `signaled`, and adds it there with its name.
+pub(super) fn terminate_descendants(signaled: &mut HashMap<Pid, String>) {
     let all = all();
     let mut found = vec![getpid()];
     let mut next = 0;
@@ -28,9 +30,11 @@ pub(super) fn terminate_descendants(signaled: &mut HashSet<Pid>) {
         next += 1;
         for process in all.iter().filter(|process| process.parent == parent) {
             found.push(process.id);
-            if signaled.insert(process.id) {
+            signaled.entry(process.id).or_insert_with(|| {
+                let name = fs::read(format!("/proc/{}/comm", process.id.as_raw_nonzero()));
                 terminate(*process);
-            }
+                shown(name.unwrap_or_default().trim_ascii_end())
+            });
         }
     }
 }
@@ -62,6 +66,14 @@ pub(super) fn kill_descendants(spared: &[Pid]) {
     }
 }
 
+/// Collects every child that ends. In a container, the orphans of other programs become children of process 1.
+pub(super) async fn reap_orphans(mut child_ended: tokio::signal::unix::Signal) {
+    loop {
+        while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
+        child_ended.recv().await;
+    }
+}
+
 fn all() -> Vec<Process> {
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
     let ids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
@@ -70,7 +82,8 @@ fn all() -> Vec<Process> {
 }
 
 fn parent_of(process: Pid) -> Option<Pid> {
-    let text = fs::read_to_string(format!("/proc/{}/stat", process.as_raw_nonzero())).ok()?;
+    let text = fs::read(format!("/proc/{}/stat", process.as_raw_nonzero())).ok()?;
+    let text = String::from_utf8_lossy(&text);
     // The name in parentheses may contain anything. The state and the parent follow it.
     let (_, rest) = text.rsplit_once(')')?;
     Pid::from_raw(rest.split_whitespace().nth(1)?.parse().ok()?)

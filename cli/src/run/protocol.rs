@@ -1,7 +1,8 @@
-//! The messages between `run` and its watchdog: lines of words.
+//! The messages between `run` and its watchdog.
 
 use std::str::SplitWhitespace;
 
+use serde::{Deserialize, Serialize};
 use tairlock_core::time::Timestamp;
 
 use super::deadlines::Deadlines;
@@ -46,26 +47,17 @@ impl Instruction {
     }
 }
 
-/// The message of the watchdog when every process of the command has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The message of the watchdog when every process of the command has ended, as JSON.
+#[derive(Debug, Default, Deserialize, Serialize)]
 pub(super) struct Outcome {
-    /// The command's exit code.
+    /// The command's exit code, as a shell would report it.
     pub(super) code: u8,
+    /// The signal that ended the command.
+    pub(super) signal: Option<i32>,
     /// Whether the watchdog ended the command, because the lease was not renewed in time.
     pub(super) is_overdue: bool,
-}
-
-impl Outcome {
-    /// Returns the message as a line.
-    pub(super) fn encode(self) -> String {
-        format!("{} {}\n", self.code, self.is_overdue)
-    }
-
-    /// Parses a line.
-    pub(super) fn parse(line: &str) -> Option<Self> {
-        let (code, is_overdue) = line.trim().split_once(' ')?;
-        Some(Self { code: code.parse().ok()?, is_overdue: is_overdue.parse().ok()? })
-    }
+    /// The names of the processes that the command left behind, and that the watchdog had to end.
+    pub(super) ended: Vec<String>,
 }
 
 fn nanos(time: Timestamp) -> u128 {
@@ -88,8 +80,6 @@ mod tests {
         for message in [Instruction::Renew(deadlines), Instruction::Forward(15), Instruction::End] {
             assert_eq!(Instruction::parse(&message.encode()), Some(message));
         }
-        let outcome = Outcome { code: 143, is_overdue: true };
-        assert_eq!(Outcome::parse(&outcome.encode()), Some(outcome));
-        assert_eq!((Instruction::parse("renew 1 2"), Outcome::parse("")), (None, None));
+        assert_eq!(Instruction::parse("renew 1 2"), None);
     }
 }

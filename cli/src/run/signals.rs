@@ -3,51 +3,85 @@
 use std::{
     fs, io,
     os::unix::net::UnixStream,
-    sync::{Arc, atomic::AtomicBool},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     thread,
 };
 
 use signal_hook::{
     consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2},
-    flag,
-    iterator::{SignalsInfo, exfiltrator::WithOrigin},
-    low_level::{pipe, siginfo::Cause},
+    flag, iterator,
+    low_level::pipe,
 };
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 /// The signals that are passed on.
 const FORWARDED: [i32; 6] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2];
 
-/// A signal that this process received.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Received {
-    /// The signal's number.
-    pub(super) number: i32,
-    /// Whether the terminal sent it. The command is in the same process group, and has received it as well.
-    pub(super) is_from_terminal: bool,
+/// Returns whether `signal` asks a process to end.
+pub(super) const fn is_termination(signal: i32) -> bool {
+    matches!(signal, SIGHUP | SIGINT | SIGQUIT | SIGTERM)
 }
 
-/// Returns the signals that are passed on, in order.
-pub(super) fn listen() -> io::Result<UnboundedReceiver<Received>> {
-    let mut signals = SignalsInfo::<WithOrigin>::new(forwarded())?;
-    let (sender, receiver) = unbounded_channel();
-    thread::Builder::new().name("signals".to_owned()).spawn(move || {
-        for origin in signals.forever() {
-            let is_from_terminal = matches!(origin.cause, Cause::Kernel);
+/// The signals that `run` receives, in order.
+pub(super) struct Signals {
+    receiver: UnboundedReceiver<i32>,
+    received: Flags,
+}
+
+impl Signals {
+    /// Handles the signals that are passed on.
+    pub(super) fn listen() -> io::Result<Self> {
+        let mut signals = iterator::Signals::new(forwarded())?;
+        let received = Flags::register()?;
+        let (sender, receiver) = unbounded_channel();
+        thread::Builder::new().name("signals".to_owned()).spawn(move || {
             // The receiver is gone when `run` is about to end.
-            _ = sender.send(Received { number: origin.signal, is_from_terminal });
+            signals.forever().for_each(|signal| _ = sender.send(signal));
+        })?;
+        Ok(Self { receiver, received })
+    }
+
+    /// Waits for the next signal.
+    pub(super) async fn next(&mut self) -> i32 {
+        match self.receiver.recv().await {
+            Some(signal) => signal,
+            None => std::future::pending().await,
         }
-    })?;
-    Ok(receiver)
+    }
+
+    /// Returns whether `signal` has ever arrived, even if [`Self::next`] has not returned it yet.
+    pub(super) fn has_received(&self, signal: i32) -> bool {
+        self.received.0.iter().any(|(it, flag)| *it == signal && flag.load(Ordering::SeqCst))
+    }
 }
 
-/// Ignores these signals in the watchdog, and returns a stream that is readable when a child has ended.
+/// Handlers that only note the signals that are passed on.
 ///
-/// The handlers do nothing. Unlike an ignored signal, a handled one is back to its default in the command.
-pub(super) fn shield() -> io::Result<UnixStream> {
-    for signal in forwarded() {
-        flag::register(signal, Arc::new(AtomicBool::new(false)))?;
+/// Unlike an ignored signal, a handled one is back to its default in the command.
+pub(super) struct Flags(Vec<(i32, Arc<AtomicBool>)>);
+
+impl Flags {
+    /// Registers the handlers, for the life of the process.
+    pub(super) fn register() -> io::Result<Self> {
+        let register = |signal| {
+            let flag = Arc::new(AtomicBool::new(false));
+            flag::register(signal, Arc::clone(&flag)).map(|_| (signal, flag))
+        };
+        forwarded().into_iter().map(register).collect::<io::Result<_>>().map(Self)
     }
+
+    /// Returns the signals that have arrived since the last call.
+    pub(super) fn take(&self) -> Vec<i32> {
+        let raised = self.0.iter().filter(|(_, flag)| flag.swap(false, Ordering::SeqCst));
+        raised.map(|(signal, _)| *signal).collect()
+    }
+}
+
+/// Returns a stream that is readable when a child has ended.
+pub(super) fn child_ended() -> io::Result<UnixStream> {
     let (reader, writer) = UnixStream::pair()?;
     reader.set_nonblocking(true)?;
     pipe::register(SIGCHLD, writer)?;

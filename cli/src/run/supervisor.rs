@@ -2,6 +2,7 @@
 
 use std::{
     ffi::OsString,
+    fmt,
     io::{self, PipeReader, PipeWriter, Read as _, Write as _},
     os::fd::AsRawFd,
     process,
@@ -17,7 +18,6 @@ use tairlock::{Lease, LossReason};
 use tairlock_core::time::{self, Timestamp};
 use tokio::{
     process::{Child, Command},
-    sync::mpsc::UnboundedReceiver,
     time::{MissedTickBehavior, interval},
 };
 
@@ -25,20 +25,45 @@ use super::{
     deadlines::Deadlines,
     processes::{children, kill_descendants},
     protocol::{Instruction, Outcome},
-    signals::Received,
+    signals::Signals,
 };
 use crate::{
     arguments::{RunArguments, VARIABLES},
-    output::millis,
+    output::{duration, millis},
 };
 
 /// The end of a command.
 #[derive(Debug)]
 pub(super) enum End {
-    /// The command ended by itself or by a signal, with this exit code.
-    Exited(u8),
+    /// The command ended by itself or by a signal.
+    Exited(Outcome),
     /// The command was ended, because the lease was lost or could not be renewed.
-    Lost(Option<LossReason>),
+    Lost(Loss),
+}
+
+/// The reason why a command could not keep its lock.
+#[derive(Debug)]
+pub(super) enum Loss {
+    /// The lease has ended for this reason, or was about to.
+    Lease(LossReason),
+    /// This process did not run for so long.
+    Stopped(Duration),
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Lease(LossReason::MaxHold) => {
+                f.write_str("it was held for as long as --max-hold allows")
+            }
+            Self::Lease(reason) => reason.fmt(f),
+            Self::Stopped(time) => write!(
+                f,
+                "tairlock was stopped or suspended for {}, and could not renew it",
+                duration(*time)
+            ),
+        }
+    }
 }
 
 /// A command under a lease.
@@ -56,6 +81,10 @@ pub(super) struct Supervisor<'a> {
     deadlines: Deadlines,
     /// The reason of the loss, and when the watchdog has failed to end the command after it.
     lost: Option<(LossReason, Timestamp)>,
+    /// When this process last ran.
+    awake_at: Timestamp,
+    /// How long this process did not run, if the lease ran out because of that.
+    stopped_for: Option<Duration>,
     /// The children that this process had before it became `run`.
     inherited: Vec<Pid>,
     /// Whether the watchdog was killed, because it did not end the command in time.
@@ -92,7 +121,8 @@ impl<'a> Supervisor<'a> {
             .arg(path(&report_writer));
         command.arg("--group").arg(getpgrp().as_raw_nonzero().to_string());
         command.arg("--kill-after").arg(millis(arguments.kill_after).to_string());
-        command.arg("--").args(&arguments.command).process_group(0);
+        command.arg("--linger").arg(millis(arguments.linger).to_string());
+        command.arg("--").args(arguments.command()).process_group(0);
         if !arguments.keep_env {
             VARIABLES.iter().for_each(|name| _ = command.env_remove(name));
         }
@@ -112,6 +142,8 @@ impl<'a> Supervisor<'a> {
             _control_reader: control_reader,
             deadlines,
             lost: None,
+            awake_at: time::now(),
+            stopped_for: None,
             inherited,
             is_overdue: false,
             is_ended: false,
@@ -119,25 +151,16 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Returns when every process of the command has ended.
-    pub(super) async fn wait(
-        mut self,
-        signals: &mut UnboundedReceiver<Received>,
-    ) -> anyhow::Result<End> {
+    pub(super) async fn wait(mut self, signals: &mut Signals) -> anyhow::Result<End> {
         let period =
             (self.arguments.ttl / 20).clamp(Duration::from_millis(5), Duration::from_secs(1));
         let mut ticks = interval(period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                ended = self.watchdog.wait() => {
-                    ended.context("cannot wait for the watchdog")?;
-                    return self.conclude();
-                }
-                Some(signal) = signals.recv() => {
-                    if !signal.is_from_terminal {
-                        self.instruct(Instruction::Forward(signal.number));
-                    }
-                }
+                // As process 1, the task that reaps orphans may have taken the status. The report has the outcome.
+                _ = self.watchdog.wait() => return self.conclude(),
+                signal = signals.next() => self.instruct(Instruction::Forward(signal)),
                 reason = self.lease.lost(), if self.lost.is_none() => {
                     let overdue_at = time::now() + self.arguments.kill_after + SLACK;
                     self.lost = Some((reason, overdue_at));
@@ -150,6 +173,7 @@ impl<'a> Supervisor<'a> {
 
     /// Passes renewals on, and ends a watchdog that does not do its work.
     fn check(&mut self) {
+        self.notice_stop();
         let deadlines = Deadlines::new(self.lease, self.arguments.ttl, self.arguments.kill_after);
         if deadlines != self.deadlines && self.lost.is_none() {
             self.deadlines = deadlines;
@@ -163,6 +187,26 @@ impl<'a> Supervisor<'a> {
         } else if self.is_watchdog_stopped() {
             _ = kill_process(self.watchdog_id, Signal::CONT);
         }
+    }
+
+    /// Notes a pause of this process that has skipped a renewal, which is due after a third of the TTL.
+    fn notice_stop(&mut self) {
+        let now = time::now();
+        let pause = now.since(std::mem::replace(&mut self.awake_at, now));
+        if now < self.deadlines.terminate_at {
+            self.stopped_for = None;
+        } else if pause > self.arguments.ttl / 3 {
+            self.stopped_for.get_or_insert(pause);
+        }
+    }
+
+    /// Returns why the lease has run out, or was about to.
+    fn overdue(&self) -> Loss {
+        // The watchdog acted on the last deadlines that it was sent. A later renewal does not explain that.
+        if self.lease.is_at_max_hold() && self.lease.valid_until() == self.deadlines.valid_until {
+            return Loss::Lease(LossReason::MaxHold);
+        }
+        self.stopped_for.map_or(Loss::Lease(LossReason::Unreachable), Loss::Stopped)
     }
 
     fn is_watchdog_stopped(&self) -> bool {
@@ -179,13 +223,16 @@ impl<'a> Supervisor<'a> {
         self.report_writer = None;
         let mut report = String::new();
         self.report.read_to_string(&mut report)?;
-        let outcome = Outcome::parse(&report);
+        let outcome = serde_json::from_str::<Outcome>(&report).ok();
         self.is_ended = outcome.is_some();
+        self.notice_stop();
         match (self.lost, outcome) {
-            (Some((reason, _)), _) => Ok(End::Lost(Some(reason))),
-            (None, Some(Outcome { is_overdue: true, .. })) => Ok(End::Lost(None)),
-            (None, Some(Outcome { code, .. })) => Ok(End::Exited(code)),
-            (None, None) if self.is_overdue => Ok(End::Lost(None)),
+            // The key may be gone by now, but the command was ended before.
+            (Some((LossReason::Unreachable | LossReason::Expired, _)), _)
+            | (_, Some(Outcome { is_overdue: true, .. })) => Ok(End::Lost(self.overdue())),
+            (Some((reason, _)), _) => Ok(End::Lost(Loss::Lease(reason))),
+            (None, Some(outcome)) => Ok(End::Exited(outcome)),
+            (None, None) if self.is_overdue => Ok(End::Lost(self.overdue())),
             (None, None) => anyhow::bail!("the watchdog has failed, and the command was killed"),
         }
     }

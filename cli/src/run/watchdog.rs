@@ -4,7 +4,7 @@
 //! does the latter. It has no connection, and is in a session of its own.
 
 use std::{
-    collections::HashSet,
+    collections::HashMap,
     fs::{self, File, OpenOptions},
     io::{self, Read as _, Write as _},
     os::unix::{net::UnixStream, process::CommandExt as _},
@@ -17,7 +17,7 @@ use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
     process::{
-        Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process, set_child_subreaper,
+        Pid, Signal, WaitOptions, WaitStatus, getpgid, getpid, kill_process, set_child_subreaper,
         set_parent_process_death_signal, setpgid, setsid, wait,
     },
 };
@@ -27,7 +27,8 @@ use super::{
     deadlines::Deadlines,
     processes::{kill_children, terminate_descendants},
     protocol::{Instruction, Outcome},
-    signals::shield,
+    signals::{Flags, child_ended, is_termination},
+    witness::Witness,
 };
 use crate::{arguments::WatchdogArguments, exit_code::SIGNAL};
 
@@ -38,11 +39,18 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// belongs to another user, does not end at once.
 const KILL_PAUSE: Duration = Duration::from_millis(10);
 
+/// How long after the command's end `run` may still report the signal that has caused it.
+const SAME_SIGNAL: Duration = Duration::from_secs(1);
+
+/// The number of ended processes that are reported.
+const MAX_NAMES: usize = 32;
+
 /// Runs the command, and reports its outcome.
 pub(crate) fn watch(arguments: &WatchdogArguments) -> anyhow::Result<ExitCode> {
     // `pkill tairlock` must not find it either.
     _ = fs::write("/proc/self/comm", "lease-watchdog");
-    let child_ended = shield().context("cannot handle signals")?;
+    let flags = Flags::register().context("cannot handle signals")?;
+    let child_ended = child_ended().context("cannot handle signals")?;
     // Processes that the command leaves behind become children of this one.
     set_child_subreaper(Some(getpid())).context("cannot adopt processes")?;
     // `run` continues a watchdog that was stopped. After its death, the kernel has to.
@@ -54,45 +62,64 @@ pub(crate) fn watch(arguments: &WatchdogArguments) -> anyhow::Result<ExitCode> {
     let Some(Instruction::Renew(deadlines)) = received.next() else {
         anyhow::bail!("`run` has ended");
     };
-    let command = launch(arguments).context("cannot start the command")?;
+    let (command, witness) = launch(arguments).context("cannot start the command")?;
+    // The witness saw these, but the command did not exist yet.
+    let early = flags.take();
     let mut watchdog = Watchdog {
         command,
-        code: None,
+        group: Pid::from_raw(arguments.group),
+        witness,
+        outcome: None,
+        exited_at: Timestamp::NEVER,
+        forwarded: Vec::new(),
+        linger: Duration::from_millis(arguments.linger),
+        linger_until: Timestamp::NEVER,
         deadlines,
         kill_after: Duration::from_millis(arguments.kill_after),
         kill_at: None,
         kill_pause: KILL_PAUSE,
         is_overdue: false,
-        signaled: HashSet::new(),
+        signaled: HashMap::new(),
         instructions,
         child_ended,
     };
+    early.into_iter().for_each(|signal| watchdog.deliver(signal));
     // A signal may arrive together with the first deadlines.
     received.for_each(|instruction| watchdog.follow(instruction));
-    report.write_all(watchdog.run()?.encode().as_bytes())?;
+    report.write_all(&serde_json::to_vec(&watchdog.run()?)?)?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// Starts the command in the process group of `run`, as the terminal expects it, and then leaves the session.
+/// Starts the witness and the command in the process group of `run`, as the terminal expects it, and then leaves the session.
 ///
 /// With its parent in another group of that session, the command's end could orphan its group. The kernel then sends
 /// SIGHUP to the whole group if a member is stopped (POSIX, `_exit`).
-fn launch(arguments: &WatchdogArguments) -> anyhow::Result<Pid> {
+fn launch(arguments: &WatchdogArguments) -> anyhow::Result<(Pid, Witness)> {
     let own = getpid().as_raw_nonzero().to_string();
     setpgid(None, Pid::from_raw(arguments.group))?;
+    let witness = Witness::start()?;
     let child = Command::new("/proc/self/exe")
         .arg0("tairlock")
         .args(["launch", "--parent", &own, "--"])
         .args(&arguments.command)
         .spawn()?;
     setsid()?;
-    i32::try_from(child.id()).ok().and_then(Pid::from_raw).context("an impossible process ID")
+    Ok((Pid::from_child(&child), witness))
 }
 
 struct Watchdog {
     command: Pid,
-    /// The exit code of the command, once it has ended.
-    code: Option<u8>,
+    /// The process group of `run`, in which the command began.
+    group: Option<Pid>,
+    witness: Witness,
+    /// The end of the command itself, once it has ended.
+    outcome: Option<Outcome>,
+    exited_at: Timestamp,
+    /// The signals that the command alone has received.
+    forwarded: Vec<i32>,
+    linger: Duration,
+    /// The time of SIGTERM to the processes that the command has left behind.
+    linger_until: Timestamp,
     deadlines: Deadlines,
     kill_after: Duration,
     /// The time of SIGKILL, once the command has to end.
@@ -100,8 +127,8 @@ struct Watchdog {
     is_overdue: bool,
     /// The time until the next round of SIGKILL.
     kill_pause: Duration,
-    /// The processes that received SIGTERM.
-    signaled: HashSet<Pid>,
+    /// The processes that received SIGTERM, with their names.
+    signaled: HashMap<Pid, String>,
     instructions: Instructions,
     child_ended: UnixStream,
 }
@@ -113,34 +140,47 @@ impl Watchdog {
             self.enforce(time::now());
             self.wait()?;
         }
-        Ok(Outcome { code: self.code.unwrap_or_default(), is_overdue: self.is_overdue })
+        self.signaled.remove(&self.command);
+        self.signaled.remove(&self.witness.id());
+        // `run` reads the report after this process has ended, so it must fit into the pipe.
+        let mut ended: Vec<_> = self.signaled.into_values().take(MAX_NAMES).collect();
+        ended.sort();
+        Ok(Outcome { is_overdue: self.is_overdue, ended, ..self.outcome.unwrap_or_default() })
     }
 
     /// Collects the children that have ended. Returns whether none is left.
     fn reap(&mut self) -> io::Result<bool> {
         loop {
             match wait(WaitOptions::NOHANG) {
-                Ok(Some((child, status))) if child == self.command => {
-                    self.code = Some(exit_code(status));
-                }
+                Ok(Some((child, status))) if child == self.command => self.on_exit(status),
+                Ok(Some((child, _))) if child == self.witness.id() => self.witness.on_reaped(),
                 Ok(Some(_)) | Err(Errno::INTR) => {}
-                Ok(None) => {
-                    if self.code.is_some() {
-                        // The lock covers everything that the command has started.
-                        self.end();
-                    }
-                    return Ok(false);
-                }
+                Ok(None) => return Ok(false),
                 Err(Errno::CHILD) => return Ok(true),
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
+    /// Gives the rest of the command's processes their time: a filter such as `gzip` may still be writing its output.
+    fn on_exit(&mut self, status: WaitStatus) {
+        let signal = status.terminating_signal();
+        self.outcome = Some(Outcome { code: exit_code(status), signal, ..Outcome::default() });
+        // A shell that dies of a signal leaves its children at work, and nobody has told them.
+        let is_abandoned = signal.is_some_and(|signal| self.forwarded.contains(&signal));
+        let linger = if is_abandoned { Duration::ZERO } else { self.linger };
+        self.exited_at = time::now();
+        self.linger_until = self.exited_at + linger;
+        self.witness.dismiss();
+    }
+
     /// Sends the signals that are due.
     fn enforce(&mut self, now: Timestamp) {
         if self.kill_at.is_none() && now >= self.deadlines.terminate_at {
             self.is_overdue = true;
+            self.end();
+        } else if now >= self.linger_until {
+            // The lock covers everything that the command has started, also what has begun since the last round.
             self.end();
         }
         if self.kill_at.is_some_and(|at| now >= at.min(self.deadlines.kill_at)) {
@@ -158,18 +198,20 @@ impl Watchdog {
     /// Waits for an instruction, the end of a child, or the next deadline.
     fn wait(&mut self) -> io::Result<()> {
         let now = time::now();
-        let next =
-            self.kill_at.map_or(self.deadlines.terminate_at, |at| at.min(self.deadlines.kill_at));
+        let terminate_at = self.deadlines.terminate_at.min(self.linger_until);
+        let next = self.kill_at.map_or(terminate_at, |at| at.min(self.deadlines.kill_at));
         let pause = if next > now { next.since(now).min(MAX_PAUSE) } else { self.kill_pause };
         let pause = Timespec::try_from(pause).map_err(io::Error::other)?;
         let mut events = vec![PollFd::new(&self.child_ended, PollFlags::IN)];
         events
             .extend(self.instructions.control.iter().map(|file| PollFd::new(file, PollFlags::IN)));
+        events.extend(self.witness.socket().map(|socket| PollFd::new(socket, PollFlags::IN)));
         match poll(&mut events, Some(&pause)) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error.into()),
         }
-        let has_instructions = events.get(1).is_some_and(|event| !event.revents().is_empty());
+        let has_instructions =
+            self.instructions.control.is_some() && !events[1].revents().is_empty();
         // The next call of `reap` finds out which child it was.
         while matches!((&self.child_ended).read(&mut [0; 64]), Ok(1..)) {}
         if has_instructions {
@@ -181,6 +223,7 @@ impl Watchdog {
                 self.end();
             }
         }
+        self.witness.unseen().into_iter().for_each(|signal| self.deliver(signal));
         Ok(())
     }
 
@@ -188,12 +231,30 @@ impl Watchdog {
         match instruction {
             Instruction::Renew(deadlines) => self.deadlines = deadlines,
             Instruction::End => self.end(),
-            Instruction::Forward(signal) => {
-                // Before its exit code is read, no other process has its ID.
-                if let Some(signal) = Signal::from_named_raw(signal).filter(|_| self.code.is_none())
-                {
-                    _ = kill_process(self.command, signal);
+            Instruction::Forward(signal) if self.outcome.is_some() => {
+                if is_termination(signal) {
+                    // The signal that has just ended the command has reached its other processes too, and they clean up.
+                    let is_same = time::now() < self.exited_at + SAME_SIGNAL;
+                    let grace = if is_same { self.kill_after } else { Duration::ZERO };
+                    self.linger_until = self.linger_until.min(time::now() + grace);
                 }
+            }
+            // A command that has left the group, as `timeout` does, gets none of its signals.
+            Instruction::Forward(signal) => {
+                if getpgid(Some(self.command)).ok() != self.group || !self.witness.ask(signal) {
+                    self.deliver(signal);
+                }
+            }
+        }
+    }
+
+    /// Sends `number` to the command.
+    fn deliver(&mut self, number: i32) {
+        // Before its exit code is read, no other process has its ID.
+        if let Some(signal) = Signal::from_named_raw(number).filter(|_| self.outcome.is_none()) {
+            _ = kill_process(self.command, signal);
+            if !self.forwarded.contains(&number) {
+                self.forwarded.push(number);
             }
         }
     }

@@ -66,3 +66,37 @@ fn proxy_that_lacks_a_command_is_named() {
     assert!(failed.stderr.contains("does not reply to SCAN"), "{failed:?}");
     assert!(failed.stderr.contains("name a server behind it"), "{failed:?}");
 }
+
+#[test]
+fn self_signed_certificate_has_a_remedy_that_works() {
+    let certificates = Certificates::self_signed().expect("certificates");
+    let server = Server::redis7().tls(&certificates).start().expect("a server");
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, certificates.authority()).expect("a file");
+    let run = ["run", "job", "-n", "--timeout", "30s", "--ca", file.path().to_str().expect("text")];
+    let refused = Cli::new(&server.tls_url()).output(&[&run[..], &["true"]].concat());
+    assert!(refused.stderr.contains("end the URL with `#insecure`"), "{refused:?}");
+    let insecure = Cli::new(&format!("{}#insecure", server.tls_url()));
+    let ran = insecure.output(&[&run[..5], &["true"]].concat());
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    let both = insecure.output(&[&run[..], &["true"]].concat());
+    assert!(both.stderr.contains("--ca would have no effect"), "{both:?}");
+}
+
+#[test]
+fn plain_sentinel_leads_to_a_primary_with_tls() {
+    let certificates = Certificates::create().expect("certificates");
+    let primary = Server::redis7().tls(&certificates).start().expect("a server");
+    let url = primary.tls_url();
+    let port = url.trim_end_matches('/').rsplit(':').next().expect("a port");
+    let sentinel =
+        Server::redis7().sentinel().tls(&certificates).config(["tls-replication", "yes"]);
+    let sentinel = sentinel.config(["sentinel", "monitor", "main", "127.0.0.1", port, "1"]);
+    let sentinel = sentinel.start().expect("a sentinel");
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, certificates.authority()).expect("a file");
+    let file = file.path().to_str().expect("text");
+    let options = ["--sentinel", "rediss://main", "--ca", file, "--timeout", "30s"];
+    let ran = Cli::new(&sentinel.url()).output(&[&options[..], &["run", "job", "true"]].concat());
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+}

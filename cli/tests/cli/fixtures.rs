@@ -3,10 +3,20 @@
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use tairlock_tests::{program::Program, test_server::Endpoint};
+use tairlock_tests::{program::Program, server::Server, test_server::Endpoint};
 
 /// The path of the program.
 pub(crate) const TAIRLOCK: &str = env!("CARGO_BIN_EXE_tairlock");
+
+/// A command that says when it holds its lock, and then stays.
+pub(crate) const HOLD: [&str; 4] = ["--", "sh", "-c", "echo ready; exec sleep 600"];
+
+/// Starts a server, and returns the program for it.
+pub(crate) fn server() -> (Server, Cli) {
+    let server = Server::redis7().start().expect("a server");
+    let cli = Cli::new(&server.url());
+    (server, cli)
+}
 
 /// The program, and the variables that name its server.
 pub(crate) struct Cli(Vec<(&'static str, String)>);
@@ -68,6 +78,21 @@ impl Cli {
     /// Starts the program.
     pub(crate) fn start(&self, arguments: &[&str]) -> Program {
         self.start_program(TAIRLOCK, arguments)
+    }
+
+    /// Starts `run` with these arguments, and returns when it holds its lock.
+    pub(crate) fn hold(&self, arguments: &[&str]) -> Program {
+        let holder = self.start(&[&["run"], arguments, &HOLD].concat());
+        assert_eq!(holder.line(), "ready");
+        holder
+    }
+
+    /// Starts the program, whose lines then include those of its standard error.
+    pub(crate) fn start_with_errors(&self, arguments: &[&str]) -> Program {
+        self.start_program(
+            "sh",
+            &[&["-c", "exec \"$0\" \"$@\" 2>&1", TAIRLOCK], arguments].concat(),
+        )
     }
 
     /// Starts another program with the same variables.

@@ -6,5 +6,6 @@ mod disruption;
 mod documented;
 mod fixtures;
 mod formats;
+mod input;
 mod run;
 mod terminal;

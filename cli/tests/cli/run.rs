@@ -4,17 +4,11 @@ use std::{fs, process::Command};
 
 use tairlock_tests::server::Server;
 
-use crate::fixtures::{Cli, TAIRLOCK};
-
-fn server() -> (Server, Cli) {
-    let server = Server::redis7().start().expect("a server");
-    let cli = Cli::new(&server.url());
-    (server, cli)
-}
+use crate::fixtures::{Cli, HOLD, TAIRLOCK, server};
 
 #[test]
 fn exit_code_is_that_of_the_command() {
-    let (_server, cli) = server();
+    let (mut server, cli) = server();
     for (command, code) in [
         (&["true"][..], 0),
         (&["sh", "-c", "exit 7"], 7),
@@ -30,7 +24,8 @@ fn exit_code_is_that_of_the_command() {
     for wrong in [&["run"][..], &["run", "job", "--ttl", "1ms", "true"], &["run", "", "true"]] {
         assert_eq!(cli.output(wrong).code, Some(125), "{wrong:?}");
     }
-    assert_eq!(Cli::new("redis://127.0.0.1:1").output(&["run", "job", "true"]).code, Some(125));
+    server.kill();
+    assert_eq!(cli.output(&["run", "job", "--wait", "200ms", "true"]).code, Some(125));
 }
 
 #[test]
@@ -70,8 +65,9 @@ fn signal_during_the_start_is_not_lost() {
 fn processes_left_behind_end_before_the_release() {
     let (_server, cli) = server();
     // In a session of its own, as a daemon.
-    let script = "setsid sleep 600 > /dev/null 2>&1 & echo $!; exit 4";
-    let ended = cli.output(&["run", "job", "--", "sh", "-c", script]);
+    let script = "setsid sleep 600 > /dev/null 2>&1 & echo $!; until grep -q sleep /proc/$!/comm; do :; done; exit 4";
+    let ended = cli.output(&["run", "job", "--linger", "100ms", "--", "sh", "-c", script]);
+    assert!(ended.stderr.contains("left behind: sleep; --linger"), "{ended:?}");
     assert_eq!(ended.code, Some(4), "{ended:?}");
     let left = ended.stdout.trim();
     assert!(!fs::exists(format!("/proc/{left}")).expect("/proc"), "{left} is alive");
@@ -106,14 +102,16 @@ fn ignored_hangup_stays_ignored() {
 #[test]
 fn longest_hold_ends_the_command() {
     let (_server, cli) = server();
-    let run = ["run", "job", "--ttl", "1s", "--max-hold", "1s", "--", "sleep", "600"];
+    let run = ["run", "job", "--json", "--ttl", "4s", "--max-hold", "4s", "--", "sleep", "600"];
     let ended = cli.output(&run);
     assert_eq!(ended.code, Some(123), "{ended:?}");
+    let reason = r#""reason":"it was held for as long as --max-hold allows""#;
+    assert!(ended.stderr.contains(reason), "{ended:?}");
 }
 
 #[test]
 fn password_reaches_no_other_process_and_no_message() {
-    let server = Server::redis7().password("s3cret").start().expect("a server");
+    let mut server = Server::redis7().password("s3cret").start().expect("a server");
     let cli = Cli::new(&server.url());
     // The arguments of the shell and of its parent, and the variables of both. The pattern does not match itself.
     let files = "/proc/$$/cmdline /proc/$PPID/cmdline /proc/$$/environ /proc/$PPID/environ";
@@ -129,8 +127,8 @@ fn password_reaches_no_other_process_and_no_message() {
     let help = cli.output(&["run", "--help"]);
     assert!(help.stdout.contains("TAIRLOCK_URL") && !help.stdout.contains("s3cret"), "{help:?}");
 
-    for url in ["redis://:s3cret@127.0.0.1:1/", "redis://:s3cret@127.0.0.1:x", "http://a:s3cret@b"]
-    {
+    server.kill();
+    for url in [&server.url(), "redis://:s3cret@127.0.0.1:x", "http://a:s3cret@b"] {
         for arguments in
             [&["doctor"][..], &["ls"], &["doctor", url], &["--url", url, "--json", "ls"]]
         {
@@ -155,4 +153,166 @@ fn end_of_the_command_hangs_up_no_other_process() {
     let output =
         cli.output_of(Command::new("setsid").args(["--wait", "sh", "-c", script, TAIRLOCK]));
     assert_eq!(output.stdout, "State:\tT (stopped)\n", "{output:?}");
+}
+
+/// A filter behind the command was ended in the middle of its output, and the exit code was 0.
+#[test]
+fn filter_behind_the_command_writes_all_of_its_output() {
+    let (_server, cli) = server();
+    let script = "exec > >(sleep 0.3; wc -l); seq 2000";
+    let ended = cli.output(&["run", "job", "--linger", "forever", "--", "bash", "-c", script]);
+    assert_eq!((ended.code, &*ended.stdout, &*ended.stderr), (Some(0), "2000\n", ""));
+    let ended = cli.output(&["run", "job", "--", "bash", "-c", script]);
+    assert_eq!((ended.code, &*ended.stdout), (Some(0), "2000\n"));
+}
+
+#[test]
+fn signal_ends_the_processes_that_linger() {
+    let (_server, cli) = server();
+    let left = "sleep 600 & echo ready";
+    for script in [left.to_owned(), format!("{left}; wait")] {
+        let options = ["--linger", "forever", "--kill-after", "100ms"];
+        let mut run = cli.start(&[&["run", "job", "-c", &script], &options[..]].concat());
+        assert_eq!(run.line(), "ready");
+        while !run.ends_within(std::time::Duration::from_millis(300)) {
+            run.terminate();
+        }
+        assert_eq!(cli.output(&["inspect", "job", "--json"]).json()[0]["held"], false);
+    }
+}
+
+#[test]
+fn signal_to_the_group_reaches_the_command_once() {
+    let (_server, cli) = server();
+    let script = "trap 'echo term' TERM; trap 'echo the end; exit 5' USR1; echo ready; \
+                  while :; do sleep 0.05; done 2> /dev/null";
+    let mut run = cli.start_program("setsid", &[TAIRLOCK, "run", "job", "--", "sh", "-c", script]);
+    assert_eq!(run.line(), "ready");
+    // `run` learns of the signal after the command has handled it, so that a second one cannot merge with it.
+    run.pause();
+    let kill = |arguments: &[&str]| Command::new("kill").args(arguments).status().expect("kill");
+    assert!(kill(&["-TERM", "--", &format!("-{}", run.id())]).success());
+    assert_eq!(run.line(), "term");
+    run.resume();
+    std::thread::sleep(std::time::Duration::from_millis(500));
+    assert!(kill(&["-USR1", &run.id().to_string()]).success());
+    assert_eq!((run.line(), run.exit_code()), ("the end".to_owned(), Some(5)));
+}
+
+#[test]
+fn signal_to_the_group_reaches_a_command_that_has_left_it() {
+    let (_server, cli) = server();
+    let run = [&[TAIRLOCK, "run", "job", "--", "setsid"], &HOLD[1..]].concat();
+    let mut run = cli.start_program("setsid", &run);
+    assert_eq!(run.line(), "ready");
+    let group = format!("-{}", run.id());
+    assert!(Command::new("kill").args(["-TERM", "--", &group]).status().expect("kill").success());
+    assert_eq!(run.exit_code(), Some(143));
+}
+
+/// The shell leaves a child to `run`, as a health check does in a container. It stays in `/proc` until it is reaped.
+#[test]
+fn first_process_reaps_orphans() {
+    let (_server, cli) = server();
+    let job = "while [ -e /proc/$ORPHAN ]; do sleep 0.02; done; echo reaped; exit 3";
+    let init = r#"sleep 0.1 & ORPHAN=$! exec "$0" run job -- sh -c "$1""#;
+    let namespace = ["--map-root-user", "--pid", "--kill-child", "--mount-proc"];
+    let run = [&namespace[..], &["sh", "-c", init, TAIRLOCK, job]].concat();
+    let mut run = cli.start_program("unshare", &run);
+    assert_eq!((run.line(), run.exit_code()), ("reaped".to_owned(), Some(3)));
+}
+
+#[test]
+fn wait_covers_the_first_connection() {
+    let (mut server, cli) = server();
+    server.kill();
+    let mut run = cli.start_with_errors(&["run", "job", "--wait", "forever", "--", "echo", "ran"]);
+    let mut other = cli.start_with_errors(&["run", "job", "--wait", "1h", "--", "echo", "ran"]);
+    for run in [&run, &other] {
+        let line = run.line();
+        assert!(line.starts_with("tairlock: waiting for the server: cannot connect"), "{line}");
+    }
+    other.terminate();
+    assert_eq!(other.exit_code(), Some(143));
+    server.restart().expect("the server again");
+    assert_eq!((run.line(), run.exit_code()), ("ran".to_owned(), Some(0)));
+}
+
+#[test]
+fn readers_writers_and_permits_exclude_as_their_kind_does() {
+    let (_server, cli) = server();
+    let attempt = |options: &str| {
+        let options: Vec<_> = options.split(' ').collect();
+        cli.output(&[&["run", "-n"], &options[..], &["true"]].concat())
+    };
+    let _reader = cli.hold(&["prices", "--read"]);
+    let _permits = cli.hold(&["uploads", "--permits", "3", "--take", "2"]);
+    let _writer = cli.hold(&["stock", "-x"]);
+    for (options, code) in [
+        ("prices -s", 0),
+        ("prices --write", 124),
+        ("stock --read -E 9", 9),
+        ("uploads --permits 3", 0),
+        ("uploads --permits 3 --take 2", 124),
+        ("other --take 2", 125),
+        ("other --read --take 2", 125),
+    ] {
+        let ended = attempt(options);
+        assert_eq!(ended.code, Some(code), "{options}: {ended:?}");
+    }
+    assert!(attempt("uploads").stderr.contains("pass --permits 3"));
+}
+
+#[test]
+fn misspelt_option_takes_no_lock() {
+    let (_server, cli) = server();
+    let misspelt = cli.output(&["run", "night", "--min-hold", "5m", "--skp", "--", "echo", "ran"]);
+    assert_eq!(misspelt.code, Some(125), "{misspelt:?}");
+    assert!(misspelt.stderr.contains("'--skip'"), "{misspelt:?}");
+    // Behind the command's name, options are the command's.
+    let run =
+        cli.output(&["run", "night", "--min-hold", "5m", "--skip", "echo", "ran", "--ttl", "-x"]);
+    assert_eq!(run.stdout, "ran --ttl -x\n", "{run:?}");
+}
+
+#[test]
+fn skip_waits_if_asked_and_names_a_key_that_never_expires() {
+    let (server, cli) = server();
+    redis::cmd("SET").arg("job").arg("cron-7").exec(&mut server.cli()).expect("SET");
+    let skipped = cli.output(&["run", "job", "--skip", "--", "echo", "ran"]);
+    assert_eq!((skipped.code, &*skipped.stdout), (Some(0), ""));
+    assert!(skipped.stderr.contains("cron-7; its key never expires"), "{skipped:?}");
+    redis::cmd("PEXPIRE").arg("job").arg(500).exec(&mut server.cli()).expect("PEXPIRE");
+    let waited = cli.output(&["run", "job", "--skip", "-w", "10m", "--", "echo", "ran"]);
+    assert_eq!(waited.stdout, "ran\n", "{waited:?}");
+}
+
+#[test]
+fn stopped_run_does_not_blame_the_server() {
+    let (_server, cli) = server();
+    let script =
+        "trap 'echo term; exit' TERM; echo ready; while :; do sleep 0.05; done 2> /dev/null";
+    let mut run = cli.start_with_errors(&["run", "job", "--ttl", "3s", "--", "sh", "-c", script]);
+    assert_eq!(run.line(), "ready");
+    run.pause();
+    while cli.output(&["inspect", "job", "--json"]).json()[0]["held"] == true {
+        std::thread::sleep(std::time::Duration::from_millis(200));
+    }
+    run.resume();
+    let last = std::iter::from_fn(|| run.next_line()).last().expect("a message");
+    assert!(last.contains("was lost: tairlock was stopped or suspended for"), "{last}");
+    assert_eq!(run.exit_code(), Some(123));
+}
+
+#[test]
+fn record_has_a_line_of_its_own_and_names_the_signal() {
+    let (_server, cli) = server();
+    let ended = cli.output(&["run", "job", "--json", "--", "sh", "-c", "printf 50%% >&2"]);
+    assert!(ended.stderr.starts_with("50%\n{\"key\":\"job\""), "{ended:?}");
+    let killed = cli.output(&["run", "job", "--json", "--", "sh", "-c", "kill -KILL $$"]);
+    assert!(
+        killed.stderr.starts_with("tairlock: the command was ended by SIGKILL\n"),
+        "{killed:?}"
+    );
+    assert!(killed.stderr.contains(r#""exit_code":137,"signal":9"#), "{killed:?}");
 }

@@ -108,6 +108,22 @@ fn interrupt_key_reaches_the_command_once() {
 }
 
 #[test]
+fn interrupt_key_stops_a_loop_around_run() {
+    let server = Server::redis7().start().expect("a server");
+    let run = format!("{TAIRLOCK} --url {} run job", server.url());
+    let script = "[ $0 = 2 ] && echo second || { echo ready; exec sleep 600; }";
+    let mut terminal =
+        Terminal::start(&format!("for step in 1 2; do {run} -- sh -c '{script}' $step; done"));
+    terminal.wait_for("ready");
+    terminal.press(INTERRUPT);
+    let rest: String = terminal.lines.by_ref().map(|line| line.expect("text")).collect();
+    assert!(!rest.contains("second"), "{rest}");
+    assert_eq!(terminal.process.wait().expect("its end").code(), Some(130));
+    let record = &Cli::new(&server.url()).output(&["inspect", "job", "--json"]).json()[0];
+    assert_eq!(record["held"], false);
+}
+
+#[test]
 fn suspended_job_continues_in_the_foreground() {
     let server = Server::redis7().start().expect("a server");
     let mut terminal = Terminal::start("bash --norc -i");

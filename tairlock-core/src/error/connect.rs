@@ -8,7 +8,7 @@ use crate::{BackendError, BackendErrorKind};
 /// Words of an error in lower case, and its remedy; the first row that matches applies.
 ///
 /// redis-rs passes the errors of rustls, of OpenSSL and of the operating system on as text, so only their words tell them apart.
-const REMEDIES: [(&[&str], &str); 9] = [
+const REMEDIES: [(&[&str], &str); 10] = [
     (
         &["notvalidforname", "not valid for name", "hostname mismatch", "address mismatch"],
         "connect by a name that the server's certificate has",
@@ -17,6 +17,11 @@ const REMEDIES: [(&[&str], &str); 9] = [
         &["certificaterequired", "certificate required", "unknownca", "unknown ca"],
         "the server requires a client certificate from an authority that it trusts: pass one in a `redis::Client`, or \
          by `--cert` and `--cert-key`",
+    ),
+    (
+        &["causedasendentity"],
+        "the server's certificate is that of an authority, as a self-signed one often is: create it with \
+         `-addext basicConstraints=CA:FALSE`, or end the URL with `#insecure`, which checks no certificate",
     ),
     (&["expired", "not valid yet", "not yet valid"], "renew the certificate, or correct the clock"),
     (

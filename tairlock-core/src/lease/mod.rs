@@ -293,7 +293,9 @@ impl Lease {
     }
 
     /// Returns whether no renewal can extend the lease any more.
-    pub(crate) fn is_at_max_hold(&self) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_at_max_hold(&self) -> bool {
         let this = self.lock();
         this.valid_until == this.max_hold_at
     }

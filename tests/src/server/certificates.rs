@@ -22,6 +22,24 @@ impl Certificates {
         Ok(Self(Arc::new(folder)))
     }
 
+    /// As [`create`](Self::create), but the server shows the authority's own certificate, as after `openssl req -x509`.
+    ///
+    /// # Errors
+    ///
+    /// What making or writing them says.
+    pub fn self_signed() -> io::Result<Self> {
+        let certificates = Self::create()?;
+        let mut params = CertificateParams::new(["127.0.0.1".to_owned(), "localhost".to_owned()])
+            .map_err(io::Error::other)?;
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let key = KeyPair::generate().map_err(io::Error::other)?;
+        let certificate = params.self_signed(&key).map_err(io::Error::other)?.pem();
+        fs::write(certificates.file("server.key"), key.serialize_pem())?;
+        fs::write(certificates.file("server.crt"), &certificate)?;
+        fs::write(certificates.file("authority.crt"), certificate)?;
+        Ok(certificates)
+    }
+
     /// The authority's certificate in PEM, which clients have to trust.
     ///
     /// # Panics

@@ -1,0 +1,46 @@
+//! The library's errors in the words of the command line.
+
+use humantime::format_duration;
+use tairlock::{ConfigError, Error, LockKind};
+
+/// Returns the text of `error`, with flags in place of the library's options.
+pub(crate) fn with_flags(error: &Error) -> String {
+    let time = |time: &_| format_duration(*time);
+    match error {
+        Error::Config(ConfigError::TtlOutOfRange { given, min, max }) => {
+            format!("--ttl is out of range: {}; pass {} to {}", time(given), time(min), time(max))
+        }
+        Error::Config(ConfigError::MaxHoldBelowTtl { given, ttl }) => format!(
+            "--max-hold is shorter than --ttl: {} and {}; raise the first, or lower the second",
+            time(given),
+            time(ttl)
+        ),
+        Error::Config(ConfigError::MinHoldTooLong { given, most }) => format!(
+            "--min-hold is too long: {}; pass at most {} (--max-hold, and never more than 24 days)",
+            time(given),
+            time(most)
+        ),
+        Error::Config(ConfigError::PermitsOutOfRange { permits: 0, .. }) => {
+            "--permits is 0; pass at least 1".to_owned()
+        }
+        Error::Config(ConfigError::PermitsOutOfRange { wanted, permits }) => {
+            format!(
+                "--take is out of range: {wanted}; pass 1 to {permits}, the number of --permits"
+            )
+        }
+        Error::Config(ConfigError::ZeroTimeout { .. }) => {
+            "--timeout is zero; pass a longer one".to_owned()
+        }
+        Error::OtherKind { key, wanted, found } => {
+            let flags = match found {
+                LockKind::ReadWrite => "--read or --write".to_owned(),
+                LockKind::Semaphore { permits } => format!("--permits {permits}"),
+                _ => "none of --read, --write and --permits".to_owned(),
+            };
+            format!(
+                "lock \"{key}\" is in use as {found}, not as {wanted}; pass {flags}, or another key"
+            )
+        }
+        _ => error.to_string(),
+    }
+}

@@ -1,0 +1,103 @@
+//! The way to the lock: the first connection, the wait, and messages about what takes long.
+
+use std::time::{Duration, Instant};
+
+use tairlock::{Client, Error, Holder, Lock, LockGuard};
+use tokio::time::{sleep, timeout};
+
+use crate::{
+    arguments::{FOREVER, RunArguments, TargetArguments},
+    deployment,
+    output::{HolderRecord, duration, report, shown},
+};
+
+/// The time after which a message says what `run` waits for.
+const QUIET: Duration = Duration::from_secs(1);
+
+/// The pauses between attempts to connect. They double from the first to the second.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+
+/// Connects, and tries again for as long as `wait` allows: a job may start before its server does.
+pub(super) async fn connect(target: &TargetArguments, wait: Duration) -> anyhow::Result<Client> {
+    let (began, mut pause, mut is_reported) = (Instant::now(), PAUSES.0, false);
+    loop {
+        let error = match deployment::connect(target).await {
+            Ok(client) => return Ok(client),
+            Err(error) => error,
+        };
+        let rest = wait.saturating_sub(began.elapsed());
+        if rest.is_zero() || !error.downcast_ref().is_some_and(Error::is_transient) {
+            return Err(error);
+        }
+        // A short wait ends with the same error soon.
+        if !is_reported && began.elapsed() >= QUIET && rest > 2 * QUIET {
+            is_reported = true;
+            report(&format!("waiting for the server: {error:#}"));
+        }
+        sleep(pause.min(rest)).await;
+        pause = (pause * 2).min(PAUSES.1);
+    }
+}
+
+/// Waits for the lock until `--wait` after `began`, and names its holder if that takes long.
+pub(super) async fn acquire(
+    arguments: &RunArguments,
+    client: &Client,
+    began: Instant,
+) -> Result<LockGuard, Error> {
+    let lock = lock(arguments, client).wait(match arguments.wait {
+        FOREVER => Duration::MAX,
+        wait => wait.saturating_sub(began.elapsed()),
+    });
+    let mut acquiring = std::pin::pin!(lock.acquire());
+    if let Ok(acquired) = timeout(QUIET, acquiring.as_mut()).await {
+        return acquired;
+    }
+    let key = arguments.key.as_encoded_bytes();
+    let name_holder = async {
+        if let Ok(Some(holder)) = client.inspect(key).await {
+            report(&format!("waiting for lock \"{}\", held by {}", shown(key), name(key, &holder)));
+        }
+        std::future::pending().await
+    };
+    tokio::select! {
+        acquired = acquiring => acquired,
+        never = name_holder => never,
+    }
+}
+
+fn lock(arguments: &RunArguments, client: &Client) -> Lock {
+    let key = arguments.key.as_encoded_bytes();
+    let lock = match arguments.permits {
+        Some(permits) => client.semaphore(key, permits).permits(arguments.take),
+        None if arguments.read => client.rw_lock(key).reader(),
+        None if arguments.write => client.rw_lock(key).writer(),
+        None => client.lock(key),
+    };
+    let lock = lock.ttl(arguments.ttl).fence(arguments.fence_env.is_some());
+    let lock = arguments.min_hold.into_iter().fold(lock, Lock::min_hold);
+    arguments.max_hold.into_iter().fold(lock, Lock::max_hold)
+}
+
+/// Says why the command does not run. `--skip` is silent, unless the job would be skipped for ever.
+pub(super) async fn report_busy(arguments: &RunArguments, client: &Client, waited: Duration) {
+    let key = arguments.key.as_encoded_bytes();
+    let holder = client.inspect(key).await.ok().flatten();
+    let remedy = match &holder {
+        Some(holder) if holder.remaining().is_none() => {
+            "its key never expires, so if that holder is gone, remove it with `tairlock release --force`"
+        }
+        _ if arguments.skip => return,
+        _ => "pass a longer --wait, or try again later",
+    };
+    let state = match arguments.wait {
+        Duration::ZERO => "is busy".to_owned(),
+        _ => format!("was not free within {}", duration(waited)),
+    };
+    let held = holder.map(|holder| format!(": held by {}", name(key, &holder))).unwrap_or_default();
+    report(&format!("lock \"{}\" {state}{held}; {remedy}", shown(key)));
+}
+
+fn name(key: &[u8], holder: &Holder) -> String {
+    HolderRecord::new(key, Some(holder), None).holder_text()
+}
