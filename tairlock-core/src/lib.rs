@@ -19,6 +19,7 @@ pub mod key;
 pub mod lease;
 pub mod macro_support;
 pub mod memory;
+pub mod once;
 pub mod op;
 pub mod options;
 mod process;

@@ -7,6 +7,7 @@ mod docs {
     mod expansions;
 }
 mod optimistic_retry;
+mod run_once;
 mod syntax;
 
 use proc_macro::TokenStream;
@@ -14,7 +15,7 @@ use proc_macro2::TokenStream as Tokens;
 use quote::ToTokens;
 
 use crate::syntax::{
-    attribute_order::{self, AttributeGroup, DISTRIBUTED_LOCK, OPTIMISTIC_RETRY},
+    attribute_order::{self, AttributeGroup, DISTRIBUTED_LOCK, OPTIMISTIC_RETRY, RUN_ONCE},
     validate::{Errors, InvalidItem},
 };
 
@@ -30,6 +31,12 @@ pub fn distributed_lock(args: TokenStream, item: TokenStream) -> TokenStream {
 #[proc_macro_attribute]
 pub fn optimistic_retry(args: TokenStream, item: TokenStream) -> TokenStream {
     expand(OPTIMISTIC_RETRY, args.into(), item.into()).into()
+}
+
+#[doc = include_str!("docs/run_once.md")]
+#[proc_macro_attribute]
+pub fn run_once(args: TokenStream, item: TokenStream) -> TokenStream {
+    expand(RUN_ONCE, args.into(), item.into()).into()
 }
 
 /// Returns the expansion of the attribute called `name` and of those below it, or the item with compile
@@ -59,6 +66,7 @@ fn expand(name: &'static str, args: Tokens, mut item: Tokens) -> Tokens {
 fn expand_group(group: AttributeGroup, item: Tokens) -> Result<Tokens, InvalidItem> {
     match group.name {
         DISTRIBUTED_LOCK => distributed_lock::model::Model::new(group, item).map(into_tokens),
+        RUN_ONCE => run_once::model::Model::new(group, item).map(into_tokens),
         _ => optimistic_retry::model::Model::new(group, item).map(into_tokens),
     }
 }

@@ -89,6 +89,7 @@ mod deprecated;
 mod driver;
 mod election;
 mod lock;
+mod once;
 mod value;
 
 #[doc(hidden)]
@@ -127,9 +128,10 @@ pub use tairlock_core::{
     election::{Leader, Leadership, Term},
     key::builder::KeyBuilder,
     lease::detached::DetachedLease,
+    once::OnceAttempt,
 };
 #[cfg(feature = "macros")]
-pub use tairlock_macros::{distributed_lock, optimistic_retry};
+pub use tairlock_macros::{distributed_lock, optimistic_retry, run_once};
 
 pub use self::{
     client::{
@@ -146,5 +148,6 @@ pub use self::{
         rw_lock::{RwLock, WriteGuard},
         semaphore::Semaphore,
     },
+    once::Once,
     value::{Versioned, fenced::Fenced},
 };

@@ -110,6 +110,7 @@ mod deprecated;
 mod driver;
 mod election;
 mod lock;
+mod once;
 mod runtime;
 mod value;
 
@@ -146,9 +147,10 @@ pub use tairlock_core::{
     election::{Leader, Leadership, Term},
     key::builder::KeyBuilder,
     lease::detached::DetachedLease,
+    once::OnceAttempt,
 };
 #[cfg(feature = "macros")]
-pub use tairlock_macros::{distributed_lock, optimistic_retry};
+pub use tairlock_macros::{distributed_lock, optimistic_retry, run_once};
 
 pub use self::{
     client::{
@@ -165,5 +167,6 @@ pub use self::{
         rw_lock::{RwLock, WriteGuard},
         semaphore::Semaphore,
     },
+    once::Once,
     value::{Versioned, fenced::Fenced},
 };

@@ -156,7 +156,7 @@ impl Problem {
                 "The lock was lost; part of the request may have been done.",
                 None,
             ),
-            Error::MaybeCommitted { .. } => {
+            Error::MaybeCommitted { .. } | Error::OutcomeUnknown { .. } => {
                 problem(503, "maybe-committed", "The change may or may not have been made.", None)
             }
             Error::Conflict { .. } => {

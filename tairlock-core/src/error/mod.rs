@@ -134,6 +134,17 @@ pub enum Error {
         /// The error that lost the reply.
         error: BackendError,
     },
+    /// An earlier run of work under `once` has begun and has not recorded its end, so it may have done the work. The body did
+    /// not run.
+    #[error(
+        "the outcome of {key:?} is unknown: an earlier run began, and did not record its end; find out what it did, and call \
+         `forget` to allow another run, or pass `rerun_unknown` if the work can be repeated"
+    )]
+    #[non_exhaustive]
+    OutcomeUnknown {
+        /// The key of the work.
+        key: Key,
+    },
     /// The fenced value was written with a newer fence; nothing was written.
     #[error(
         "value {key:?} rejects fence {fence}: it was written with {newest}, so the lock has had another holder \
@@ -200,6 +211,13 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns [`Error::OutcomeUnknown`], which the drivers cannot write as a literal.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn outcome_unknown(key: Key) -> Self {
+        Self::OutcomeUnknown { key }
+    }
+
     /// Returns whether another holder has the lock: [`Error::Busy`] or [`Error::TimedOut`].
     #[must_use]
     pub const fn is_busy(&self) -> bool {
@@ -234,6 +252,7 @@ impl Error {
             Self::Backend { error, .. } => error.is_transient(),
             // The write may have been executed, and a repeated call could execute it twice.
             Self::MaybeCommitted { .. }
+            | Self::OutcomeUnknown { .. }
             | Self::OtherKind { .. }
             | Self::StaleFence { .. }
             | Self::NotFound { .. }
@@ -259,6 +278,7 @@ impl Error {
             | Self::NoQuorum { key, .. }
             | Self::Conflict { key, .. }
             | Self::MaybeCommitted { key, .. }
+            | Self::OutcomeUnknown { key }
             | Self::StaleFence { key, .. }
             | Self::NotFound { key }
             | Self::Decode { key, .. }

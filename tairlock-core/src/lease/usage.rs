@@ -7,6 +7,7 @@ use crate::{Confirm, LeaseState, LossReason, Permits, Ttl, time::Timestamp};
 pub(super) struct Usage {
     is_transferred: bool,
     is_closed: bool,
+    is_outcome_unknown: bool,
     confirm: Option<Confirm>,
     pub(super) is_downgraded: bool,
     /// Whether a release wakes the watchers of the lease. Usually the only one has released it, and needs no wake-up.
@@ -46,6 +47,15 @@ impl Lease {
             LeaseState::Released if !self.lock().usage.is_closed => None,
             state => state.loss_after(None),
         }
+    }
+
+    /// Records that work under the lease may have taken effect, whatever its body returns.
+    pub(crate) fn mark_outcome_unknown(&self) {
+        self.lock().usage.is_outcome_unknown = true;
+    }
+
+    pub(crate) fn is_outcome_unknown(&self) -> bool {
+        self.lock().usage.is_outcome_unknown
     }
 
     /// Records that a renewal for `ttl` was sent.

@@ -4,7 +4,10 @@
 
 use crate::{
     Error,
-    macro_support::output::{FromLockError, SkipOrError, SkipValue},
+    macro_support::{
+        output::{FromLockError, SkipOrError, SkipValue},
+        reentrancy::with_unknown_outcome,
+    },
     telemetry,
 };
 
@@ -69,12 +72,14 @@ impl<T, O: FnOnce(Error) -> T> FailurePolicy<T, O> {
                 telemetry::log_skipped(&error);
                 skipped()
             }
+            _ if error.is_lost() => (self.on_error)(with_unknown_outcome(error)),
             _ => (self.on_error)(error),
         }
     }
 
     /// Returns the value of a call whose body ran to its end although the lease was lost.
     pub fn lease_lost(self, output: T, error: Error) -> T {
+        let error = with_unknown_outcome(error);
         match self.on_lease_lost {
             Some(on_lease_lost) => on_lease_lost(output, error),
             None => (self.on_error)(error),

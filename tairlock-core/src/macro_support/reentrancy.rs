@@ -71,6 +71,15 @@ impl Drop for HeldScope {
     }
 }
 
+/// Returns `error`, which leaves it open whether work was done, and tells the bodies that are being polled of it.
+///
+/// A body under `once` passes such an error on with `?`. If that counted as "nothing was done", the next caller would repeat a
+/// transfer that the server has committed.
+pub(crate) fn with_unknown_outcome(error: Error) -> Error {
+    _ = HELD.try_with(|all| all.borrow().iter().for_each(|it| it.0.lease.mark_outcome_unknown()));
+    error
+}
+
 /// Returns the lease to share, if the body being polled holds the lock and `request` is reentrant.
 ///
 /// A lock that the body holds as another kind is not found. The server then reports both kinds.

@@ -26,6 +26,6 @@ pub use self::{
     deployment::{log_cluster_node, log_primary_replaced},
     lease::LeaseTelemetry,
     metrics::describe,
-    trace::{log_outage, log_worker_restart},
+    trace::{log_outage, log_unrecorded_run, log_worker_restart},
     update::UpdateTelemetry,
 };

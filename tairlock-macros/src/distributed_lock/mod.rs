@@ -4,4 +4,4 @@ mod expand;
 pub(crate) mod model;
 pub(crate) mod options;
 mod returned_future;
-mod values;
+pub(crate) mod values;

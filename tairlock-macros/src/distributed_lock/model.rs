@@ -63,7 +63,7 @@ impl Model {
             Err(error) => return Err(validate::not_a_function(DISTRIBUTED_LOCK, item, error)),
         };
         let mut errors = Errors::default();
-        let AttributeGroup { attributes, is_repeated, .. } = group;
+        let AttributeGroup { attributes, is_repeated, is_outermost, .. } = group;
         let options: Vec<_> = attributes
             .into_iter()
             .map(|attribute| parse_options(attribute, &function.sig, &mut errors))
@@ -78,10 +78,10 @@ impl Model {
             return Err(InvalidItem { error, item });
         }
         let used: TokenStream = locks.iter().map(|lock| lock.options.user_tokens()).collect();
-        let is_handler = !is_repeated && is_handler(&function.sig);
+        let is_handler = is_outermost && is_handler(&function.sig);
         let mut fn_kind = FnKind::new(&mut function.sig, body, body_kind, &used);
         if let FnKind::Async { output, returns_future, .. } = &mut fn_kind
-            && !is_repeated
+            && is_outermost
             && can_return_future(&function.attrs, locks.iter().map(|lock| &lock.options), output)
         {
             return_future(&mut function.sig, &locks[0].krate, output);
@@ -93,7 +93,12 @@ impl Model {
 
 impl FnKind {
     /// `used` are the tokens that the user wrote in the attributes.
-    fn new(sig: &mut Signature, body: Group, body_kind: BodyKind, used: &TokenStream) -> Self {
+    pub(crate) fn new(
+        sig: &mut Signature,
+        body: Group,
+        body_kind: BodyKind,
+        used: &TokenStream,
+    ) -> Self {
         if let BodyKind::NestedAsync(mut nested) = body_kind {
             let mut names = argument_names(sig);
             names.retain(|name| mentions(used.clone(), name));

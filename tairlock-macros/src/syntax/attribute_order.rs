@@ -16,6 +16,9 @@ pub(crate) const DISTRIBUTED_LOCK: &str = "distributed_lock";
 /// The name of `#[optimistic_retry]`.
 pub(crate) const OPTIMISTIC_RETRY: &str = "optimistic_retry";
 
+/// The name of `#[run_once]`.
+pub(crate) const RUN_ONCE: &str = "run_once";
+
 /// The arguments of an attribute that has been expanded already.
 const EXPANDED: char = '@';
 
@@ -34,12 +37,14 @@ pub(crate) struct OwnAttribute {
 /// Attributes of the same name that are expanded together.
 ///
 /// Adjacent locks are acquired in the order in which they are written. A function has one retry loop, so
-/// all of its `#[optimistic_retry]` are in one group, which is then rejected.
+/// all of its `#[optimistic_retry]` are in one group, which is then rejected. So are all of its `#[run_once]`.
 pub(crate) struct AttributeGroup {
     pub(crate) name: &'static str,
     pub(crate) attributes: Vec<OwnAttribute>,
     /// Whether `#[optimistic_retry]` is around the group, so that each attempt runs it anew.
     pub(crate) is_repeated: bool,
+    /// Whether no attribute of this crate is around the group.
+    pub(crate) is_outermost: bool,
 }
 
 /// Returns all attributes of this crate on `item`, the uppermost first, and marks them in `item` as expanded.
@@ -51,19 +56,24 @@ pub(crate) fn take(
     item: TokenStream,
 ) -> (Vec<AttributeGroup>, TokenStream) {
     let first = OwnAttribute { args, span: Span::call_site() };
-    let mut groups = vec![AttributeGroup { name, attributes: vec![first], is_repeated: false }];
+    let attributes = vec![first];
+    let mut groups =
+        vec![AttributeGroup { name, attributes, is_repeated: false, is_outermost: true }];
     let Ok(mut function) = syn::parse2::<Function>(item.clone()) else { return (groups, item) };
     for attr in &mut function.attrs {
         let Some(name) = own_name(attr) else { continue };
         let attribute = OwnAttribute { args: arguments(attr), span: attr.path().span() };
         let is_repeated = groups.iter().any(|group| group.name == OPTIMISTIC_RETRY);
         let group = match name {
-            OPTIMISTIC_RETRY => groups.iter_mut().find(|group| group.name == name),
+            OPTIMISTIC_RETRY | RUN_ONCE => groups.iter_mut().find(|group| group.name == name),
             _ => groups.last_mut().filter(|group| group.name == name),
         };
         match group {
             Some(group) => group.attributes.push(attribute),
-            None => groups.push(AttributeGroup { name, attributes: vec![attribute], is_repeated }),
+            None => {
+                let attributes = vec![attribute];
+                groups.push(AttributeGroup { name, attributes, is_repeated, is_outermost: false });
+            }
         }
         let (path, mark) = (attr.path(), Punct::new(EXPANDED, Spacing::Alone));
         *attr = syn::parse_quote!(#[#path(#mark)]);
@@ -74,7 +84,7 @@ pub(crate) fn take(
 /// Returns the name of `attr` if it is an attribute of this crate, under its own name.
 fn own_name(attr: &Attribute) -> Option<&'static str> {
     let last = attr.path().segments.last()?;
-    [DISTRIBUTED_LOCK, OPTIMISTIC_RETRY].into_iter().find(|name| last.ident == name)
+    [DISTRIBUTED_LOCK, OPTIMISTIC_RETRY, RUN_ONCE].into_iter().find(|name| last.ident == name)
 }
 
 /// Whether `attr` is an attribute of this crate, under its own name.
@@ -103,7 +113,7 @@ pub(crate) fn hidden_attribute(name: &str, item: &TokenStream) -> Option<Error> 
 
 /// Whether `tokens` contain an expansion of this crate. Nested functions are expanded after the outer one.
 fn is_expansion(tokens: TokenStream) -> bool {
-    const CALLS: [&str; 3] = ["hold", "update_loop", "retry_loop"];
+    const CALLS: [&str; 5] = ["hold", "update_loop", "retry_loop", "once", "once_with"];
     let trees: Vec<TokenTree> = tokens.into_iter().collect();
     let is_call = |path: &[TokenTree]| {
         matches!(path, [TokenTree::Ident(module), _, _, TokenTree::Ident(function)]

@@ -2,6 +2,7 @@
 
 mod compute;
 mod hold;
+mod once;
 mod permits;
 mod retry;
 
@@ -28,8 +29,13 @@ use tairlock_core::macro_support::key::AttributeKey;
 
 pub use self::{
     hold::hold,
+    once::*,
     permits::{Permits, with_permits},
     retry::*,
+};
+pub use crate::once::{
+    Run, Start,
+    record::{Admitted, LockedRecord, admit},
 };
 use crate::{Client, Error, Lock, LockAll, client::default::default_client};
 

@@ -5,6 +5,7 @@ mod erased;
 mod handler;
 mod held;
 mod hold;
+mod once;
 mod permits;
 mod request;
 mod retry;
@@ -33,9 +34,14 @@ use tairlock_core::macro_support::key::AttributeKey;
 pub use self::{
     handler::{handler_lock, watch_handler},
     hold::{call, hold, hold_deferred},
+    once::*,
     permits::{Permits, with_permits},
     request::*,
     retry::*,
+};
+pub use crate::once::{
+    Run, Start,
+    record::{Admitted, LockedRecord, admit},
 };
 use crate::{Client, Error, Lock, LockAll, client::default::default_client};
 

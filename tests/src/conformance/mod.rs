@@ -9,6 +9,7 @@ mod fences;
 mod hold_limits;
 mod inspect;
 mod loss;
+mod once;
 mod passing_on;
 mod permits;
 mod several;
@@ -204,6 +205,11 @@ const SINGLE_SERVER_CASES: &[(&str, Case)] = &[
     ("locks of all kinds are acquired together", several::locks_of_all_kinds_are_acquired_together),
     ("key of several locks has one mode", several::key_of_several_locks_has_one_mode),
     ("repeated lock has the fence of either", several::repeated_lock_has_the_fence_of_either),
+    ("once stores its result for keep", once::stores_its_result_for_keep),
+    ("once tries again after an error", once::tries_again_after_an_error),
+    ("once reports an unknown outcome", once::reports_an_unknown_outcome),
+    ("once keeps the record of a later run", once::keeps_the_record_of_a_later_run),
+    ("once computes a cold key once", once::computes_a_cold_key_once),
     ("no increment is lost", |context| ways::both(context, versions::no_increment_is_lost)),
     ("shared updates end as they would alone", |context| {
         ways::both(context, versions::shared_updates_end_as_they_would_alone)

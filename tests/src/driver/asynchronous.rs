@@ -174,6 +174,10 @@ impl<E: Executor> TestClient for AsyncClient<E> {
         self.executor.block_on(fenced.set(&value.to_vec(), fence))
     }
 
+    super::once::methods!(|this| this.client, |call| this.executor.block_on(call), |result| {
+        std::future::ready(result)
+    });
+
     fn value(&self, value_options: &ValueOptions) -> Box<dyn Value> {
         let value = with_options!(
             self.client.versioned_with(&value_options.key, Codec::BYTES),

@@ -137,6 +137,8 @@ impl TestClient for BlockingClient {
         self.0.fenced::<()>(key).bytes().set(&value.to_vec(), fence)
     }
 
+    super::once::methods!(|this| this.0, |call| call, |result| result);
+
     fn value(&self, value_options: &ValueOptions) -> Box<dyn Value> {
         let value =
             with_options!(self.0.versioned_with(&value_options.key, Codec::BYTES), value_options);

@@ -4,6 +4,7 @@
 mod asynchronous;
 mod election;
 mod multi;
+mod once;
 mod permits;
 mod values;
 
@@ -11,6 +12,7 @@ use std::{sync::Arc, task::Waker, time::Duration};
 
 pub use election::{ElectionOptions, TestTerm};
 pub use multi::TestGuards;
+pub use once::{OnceBody, OnceOptions};
 pub use permits::Part;
 use tairlock::{
     CommandSet, Confirm, DetachedLease, Error, FencedSnapshot, Holder, Holders, Leader, Leadership,
@@ -185,6 +187,12 @@ pub trait TestClient: Send + Sync {
 
     /// A handle on a versioned value, as the driver's `versioned`.
     fn value(&self, value_options: &ValueOptions) -> Box<dyn Value>;
+
+    /// As `run` of the driver's `once`, as bytes; as `try_run` if the options do not wait.
+    fn once(&self, options: &OnceOptions, body: OnceBody<'_>) -> Result<Option<Vec<u8>>, Error>;
+
+    /// As `forget` of the driver's `once`.
+    fn forget(&self, options: &OnceOptions) -> Result<bool, Error>;
 
     /// As the driver's `doctor`.
     fn doctor(&self) -> Result<Report, Error>;

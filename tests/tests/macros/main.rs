@@ -17,6 +17,7 @@ mod other_attributes;
 mod permits;
 mod reentrancy;
 mod released_under_body;
+mod run_once;
 mod signatures;
 
 use std::sync::OnceLock;

@@ -5,6 +5,7 @@ mod clock;
 mod default_client;
 mod faults;
 mod messages;
+mod once;
 mod run;
 
 use std::time::Duration;

@@ -3,7 +3,10 @@
 use std::{fmt, time::Duration};
 
 use sha2::{Digest, Sha256};
-use tairlock::{__private::run_held, Error, Expiry, LockGuard, Operation, Versioned};
+use tairlock::{
+    __private::{Admitted, LockedRecord, admit, run_held},
+    Error, Expiry, Versioned,
+};
 use tokio::{runtime::Handle, time::Instant};
 use tracing::Instrument as _;
 
@@ -85,13 +88,12 @@ impl Idempotency {
         {
             return Ok(Admission::Replay(response));
         }
-        let (guard, seen) = match lookup.decide(found).await? {
+        let locked = match lookup.decide(found).await? {
             Decision::Replay(response) => return Ok(Admission::Replay(response)),
-            Decision::Execute { guard, seen } => (guard, seen),
+            Decision::Execute(locked) => *locked,
         };
-        let record = lookup.record;
         // The token is a secret, so the record holds a hash of it.
-        let hash = Sha256::digest(guard.lease().token().as_bytes());
+        let hash = Sha256::digest(locked.guard().lease().token().as_bytes());
         let execution_id = hex(&hash[..8]);
         let begun = Record {
             authorization: fingerprint.authorization_digest(&execution_id),
@@ -103,17 +105,8 @@ impl Idempotency {
         let (on_incomplete, cancels_work) = (self.config.on_incomplete, self.config.cancels_work());
         let expire_after = self.config.expire_after;
         let in_flight = self.in_flight.enter().ok_or(Error::Closed)?;
-        let execution = Execution {
-            guard,
-            record,
-            begun,
-            key,
-            seen,
-            on_incomplete,
-            cancels_work,
-            expire_after,
-            in_flight,
-        };
+        let execution =
+            Execution { locked, begun, key, on_incomplete, cancels_work, expire_after, in_flight };
         Ok(Admission::Execute(Box::new(execution)))
     }
 
@@ -150,11 +143,7 @@ struct RecordLookup<'a> {
 /// What a record allows.
 enum Decision {
     Replay(StoredResponse),
-    /// `seen` is the record of an earlier execution that did not complete.
-    Execute {
-        guard: LockGuard,
-        seen: Option<Record>,
-    },
+    Execute(Box<LockedRecord<Record>>),
 }
 
 impl<'a> RecordLookup<'a> {
@@ -170,36 +159,21 @@ impl<'a> RecordLookup<'a> {
 
     /// Decides by `found` if that has ended. Otherwise waits for the record's lock, and decides by the record then.
     async fn decide(&self, found: Option<Record>) -> Result<Decision, Rejection> {
-        if let Some(response) = self.stored_response(found)? {
-            return Ok(Decision::Replay(response));
-        }
         let Idempotency { client, config, .. } = self.idempotency;
         let lock = client.lock(format!("{}:lock", self.key));
-        let guard = match lock.ttl(config.ttl).wait(config.wait).name(NAME).acquire().await {
-            Ok(guard) => guard,
-            // In the latter case the request was sent by the first one with its key, which it would wait for.
-            Err(error) if error.is_busy() || matches!(error, Error::WouldDeadlock { .. }) => {
-                // The lock may be held by waiters that only want to read the record.
-                return match self.stored_response(self.read().await?)? {
-                    Some(response) => Ok(Decision::Replay(response)),
-                    None => Err(Rejection::InFlight { key: self.key.to_owned() }),
-                };
-            }
-            Err(error) => return Err(error.into()),
-        };
-        let seen = self.read().await?;
-        if let Some(response) = self.stored_response(seen.clone())? {
-            return Ok(Decision::Replay(response));
+        let lock = lock.ttl(config.ttl).wait(config.wait).name(NAME);
+        let reruns = config.on_incomplete != OnIncomplete::Reject;
+        let response_of = |record: &Record| self.stored_response(record);
+        match admit(&self.record, found, &lock, reruns, response_of).await? {
+            Admitted::Replay(response) => Ok(Decision::Replay(response)),
+            Admitted::Run(locked) => Ok(Decision::Execute(locked)),
+            Admitted::InProgress(_) => Err(Rejection::InFlight { key: self.key.to_owned() }),
+            Admitted::Unknown => Err(Rejection::Incomplete { key: self.key.to_owned() }),
         }
-        if seen.is_some() && config.on_incomplete == OnIncomplete::Reject {
-            return Err(Rejection::Incomplete { key: self.key.to_owned() });
-        }
-        Ok(Decision::Execute { guard, seen })
     }
 
     /// Returns the recorded response; `None` if there is none yet.
-    fn stored_response(&self, record: Option<Record>) -> Result<Option<StoredResponse>, Rejection> {
-        let Some(record) = record else { return Ok(None) };
+    fn stored_response(&self, record: &Record) -> Result<Option<StoredResponse>, Rejection> {
         let key = || self.key.to_owned();
         if record.fingerprint != self.fingerprint.request {
             return Err(Rejection::IdempotencyKeyReused { key: key() });
@@ -210,9 +184,9 @@ impl<'a> RecordLookup<'a> {
         {
             return Err(Rejection::OtherAuthorization { key: key() });
         }
-        match record.state {
+        match &record.state {
             RecordState::Begun => Ok(None),
-            RecordState::Done(response) => Ok(Some(response)),
+            RecordState::Done(response) => Ok(Some(response.clone())),
             RecordState::TooLarge => Err(Rejection::ResponseNotStored { key: key() }),
         }
     }
@@ -224,12 +198,9 @@ impl<'a> RecordLookup<'a> {
 /// incomplete.
 #[must_use]
 pub struct Execution {
-    guard: LockGuard,
-    record: Versioned<Record>,
+    locked: LockedRecord<Record>,
     begun: Record,
     key: String,
-    /// The record of an earlier execution that did not complete.
-    seen: Option<Record>,
     on_incomplete: OnIncomplete,
     cancels_work: bool,
     expire_after: Duration,
@@ -251,7 +222,7 @@ impl Execution {
     /// # Cancel safety
     /// Not cancel safe: the request may be recorded as begun, and would stay incomplete.
     pub async fn begin(&mut self) -> Result<(), Rejection> {
-        if !self.replace(self.seen.as_ref(), Some(&self.begun)).await? {
+        if !self.locked.begin(&self.begun).await? {
             return Err(Rejection::InFlight { key: self.key.clone() });
         }
         Ok(())
@@ -270,15 +241,10 @@ impl Execution {
     pub async fn begin_or_abandon(mut self: Box<Self>) -> Result<Box<Self>, Rejection> {
         let error = match self.begin().await {
             Ok(()) => return Ok(self),
-            // The doubt is about the record. The request was not executed, and its client may repeat it.
-            Err(Rejection::Lock(Error::MaybeCommitted { key, error })) => {
-                Error::Backend { key: Some(key), operation: Operation::Write, error }
-            }
             Err(Rejection::Lock(error)) => error,
             Err(rejection) => return Err(rejection),
         };
-        let before = self.seen.take();
-        self.write_later(before);
+        self.write_later(None);
         Err(error.into())
     }
 
@@ -287,7 +253,7 @@ impl Execution {
     /// # Errors
     /// [`Rejection::Lock`] with [`Error::Lost`] if the work was dropped.
     pub async fn run<F: Future>(&self, work: F) -> Result<F::Output, Rejection> {
-        Ok(run_held(&self.guard, self.cancels_work, work).await?)
+        Ok(run_held(self.locked.guard(), self.cancels_work, work).await?)
     }
 
     /// Records the outcome, and releases the lock.
@@ -311,7 +277,7 @@ impl Execution {
                 return Ok(());
             }
         };
-        let written = self.replace(Some(&self.begun), new.as_ref()).await;
+        let written = self.write_end(new.as_ref()).await;
         let result = match &written {
             Ok(true) => Ok(()),
             Ok(false) => Err(Rejection::Overtaken { key: self.key.clone() }),
@@ -326,7 +292,7 @@ impl Execution {
         result
     }
 
-    /// Replaces the record *begun* by `new` in a task, which tries until the server is back.
+    /// As [`write_end`](Self::write_end), in a task, which tries until the server is back.
     ///
     /// A late write is safe, because it changes no record of another execution. The task gives up when the record has
     /// expired, and at a shutdown.
@@ -339,7 +305,7 @@ impl Execution {
                 tokio::time::sleep(pause).await;
                 pause = LONGEST_PAUSE.min(pause * 2);
                 let is_last = self.in_flight.is_closed() || began.elapsed() >= self.expire_after;
-                let written = self.replace(Some(&self.begun), new.as_ref()).await;
+                let written = self.write_end(new.as_ref()).await;
                 if is_last || !written.as_ref().is_err_and(is_outage) {
                     return self.release_after(written).await;
                 }
@@ -357,33 +323,15 @@ impl Execution {
     }
 
     async fn release(self) {
-        // The record decides, so an error of the release does not matter.
-        _ = self.guard.release().await;
+        self.locked.release().await;
         drop(self.in_flight);
     }
 
-    /// Stores `new` if the record is `old` or `new`, or is gone. Returns `false` if another execution has written it.
-    ///
-    /// Records are compared, not versions: a server that loses writes in a failover issues their versions again.
-    async fn replace(&self, old: Option<&Record>, new: Option<&Record>) -> Result<bool, Error> {
-        let replace = || {
-            self.record.update_option(|stored| {
-                if stored.is_some() && ![old, new].contains(&stored.as_ref()) {
-                    return Err(NotReplaced::Foreign);
-                }
-                *stored = new.cloned();
-                Ok(())
-            })
-        };
-        let mut replaced = replace().await;
-        // No other execution writes the same record, so a second write does no harm.
-        if let Err(NotReplaced::Failed(Error::MaybeCommitted { .. })) = replaced {
-            replaced = replace().await;
-        }
-        match replaced {
-            Ok(()) => Ok(true),
-            Err(NotReplaced::Foreign) => Ok(false),
-            Err(NotReplaced::Failed(error)) => Err(error),
+    /// Replaces the record *begun* by `done`; `None` if nothing was done. Returns `false` if another execution has written it.
+    async fn write_end(&self, done: Option<&Record>) -> Result<bool, Error> {
+        match done {
+            Some(done) => self.locked.complete(&self.begun, done, self.expire_after.into()).await,
+            None => self.locked.undo(&self.begun).await,
         }
     }
 }
@@ -395,15 +343,6 @@ const fn is_outage(error: &Error) -> bool {
         Error::Closed => false,
         _ => Problem::from_error(error).retry_after.is_some(),
     }
-}
-
-/// The reason why a record was not replaced.
-#[derive(Debug, thiserror::Error)]
-enum NotReplaced {
-    #[error("another execution has written the record")]
-    Foreign,
-    #[error(transparent)]
-    Failed(#[from] Error),
 }
 
 impl fmt::Debug for Execution {

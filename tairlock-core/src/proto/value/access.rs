@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::{
     BackendError, Error, Key, Operation,
     error::backend::BackendErrorKind,
-    macro_support::nested_update::EndedWrite,
+    macro_support::{nested_update::EndedWrite, reentrancy::with_unknown_outcome},
     op::{Op, Response},
     proto::{Backoff, Event, RequestId, StateMachine, Step},
     time::Timestamp,
@@ -309,7 +309,7 @@ impl ValueOutcome {
                 Err(Error::Conflict { key, expected, found })
             }
             Self::Failed(error) => Err(backend(key, Operation::of(&op.action), error)),
-            Self::Unknown(error) => Err(Error::MaybeCommitted { key, error }),
+            Self::Unknown(error) => Err(maybe_committed(key, error)),
         }
     }
 
@@ -327,4 +327,9 @@ impl ValueOutcome {
 
 pub(super) fn backend(key: Key, operation: Operation, error: BackendError) -> Error {
     Error::Backend { key: Some(key), operation, error }
+}
+
+/// Returns the error of a write whose reply was lost. Call it in the task of the write's caller.
+pub(super) fn maybe_committed(key: Key, error: BackendError) -> Error {
+    with_unknown_outcome(Error::MaybeCommitted { key, error })
 }

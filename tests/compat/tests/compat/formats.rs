@@ -166,6 +166,28 @@ fn values_on_tair() {
 }
 
 #[test]
+fn records_of_once() {
+    let server = redis();
+    let client = client(&server);
+    let record = || raw::<String>(&server, &["HGET", "new:tairlock:once", "value"]);
+    let ran = client.once("new").run(|_| {
+        assert_eq!(keys(&server), ["new", "new:tairlock:once"]);
+        assert_shape(&record(), "begun ????????????????\n");
+        Ok::<_, tairlock_sync::Error>([7])
+    });
+    assert_eq!(ran.expect("it runs"), [7]);
+    assert_shape(&record(), "done ????????????????\n[7]");
+
+    let run = |record| {
+        raw::<()>(&server, &["HSET", "old:tairlock:once", "value", record, "version", "9"]);
+        client.once::<u8>("old").run(|_| Ok::<_, tairlock_sync::Error>(0))
+    };
+    assert_eq!(run("done 00000000000000ff\n41").expect("stored"), 41);
+    let begun = run("begun 00000000000000ff\n");
+    assert!(matches!(begun, Err(tairlock_sync::Error::OutcomeUnknown { .. })), "{begun:?}");
+}
+
+#[test]
 fn fenced_values() {
     for server in [redis(), tair()] {
         let client = client(&server);

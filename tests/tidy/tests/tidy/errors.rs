@@ -41,11 +41,12 @@ fn every_message_of_the_attributes_is_shown_by_a_case() {
 }
 
 /// Errors that asking for a lock does not end in, as it neither holds one yet nor touches a value.
-const NOT_OF_AN_ACQUIRE: [&str; 9] = [
+const NOT_OF_AN_ACQUIRE: [&str; 10] = [
     "Error::Lost",
     "Error::Conflict",
     "Error::Exhausted",
     "Error::MaybeCommitted",
+    "Error::OutcomeUnknown",
     "Error::StaleFence",
     "Error::NotFound",
     "Error::Decode",

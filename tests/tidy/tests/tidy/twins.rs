@@ -12,7 +12,8 @@ use std::{
 use tairlock_tidy::files::root;
 
 /// The files below `src/` of both crates that have one source.
-const TWINS: [&str; 19] = [
+const TWINS: [&str; 22] = [
+    "__private/once.rs",
     "__private/permits.rs",
     "__private/retry.rs",
     "client/default.rs",
@@ -28,6 +29,8 @@ const TWINS: [&str; 19] = [
     "lock/multi.rs",
     "lock/rw_lock.rs",
     "lock/semaphore.rs",
+    "once/mod.rs",
+    "once/record.rs",
     "testing/store.rs",
     "value/fenced.rs",
     "value/mod.rs",

@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::{BackendError, Error, Key, Operation, proto::value::access::backend};
+use crate::{
+    BackendError, Error, Key, Operation,
+    proto::value::access::{backend, maybe_committed},
+};
 
 /// The next step of an update, or its end.
 #[derive(Debug)]
@@ -68,7 +71,7 @@ impl UpdateStep {
                 Err(Error::Exhausted { key: Some(key), attempts, elapsed })
             }
             Self::Failed(operation, error) => Err(backend(key, operation, error)),
-            Self::Unknown(error) => Err(Error::MaybeCommitted { key, error }),
+            Self::Unknown(error) => Err(maybe_committed(key, error)),
             Self::Closed => Err(Error::Closed),
         }
     }

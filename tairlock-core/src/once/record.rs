@@ -1,0 +1,91 @@
+//! [`OnceRecord`]: the stored state of work under `once`.
+
+use std::{fmt, time::Duration};
+
+use crate::{Codec, value::Length};
+
+/// The end of a record's key, behind the key of its lock.
+pub const RECORD_SUFFIX: &[u8] = b":tairlock:once";
+
+/// The default time for which a result is stored: 24 h.
+pub const DEFAULT_KEEP: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The record of one run: the line `begun RUN` or `done RUN`, and then the bytes of the result.
+#[derive(Clone, PartialEq, Eq)]
+pub struct OnceRecord {
+    /// A random number that no other run has.
+    run: u64,
+    result: Option<Vec<u8>>,
+}
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+impl OnceRecord {
+    /// The stored form.
+    pub const CODEC: Codec<Self> = Codec::new("a record of `once`", Self::encode, Self::decode);
+
+    /// Returns the record of a run that begins.
+    #[must_use]
+    pub const fn begun(run: u64) -> Self {
+        Self { run, result: None }
+    }
+
+    /// Returns the record of the same run after it has ended with `result`.
+    #[must_use]
+    pub const fn done(&self, result: Vec<u8>) -> Self {
+        Self { run: self.run, result: Some(result) }
+    }
+
+    /// Returns the bytes of the result; `None` if the run has not recorded one.
+    #[must_use]
+    pub fn result(&self) -> Option<&[u8]> {
+        self.result.as_deref()
+    }
+
+    /// Returns the lifetime of the record *begun*, if results are stored for `keep`.
+    ///
+    /// A short `keep` does not shorten it. The record would expire during the body, or before the lock of a holder that crashed,
+    /// and the next caller would repeat the work without a report.
+    #[must_use]
+    pub fn begun_lifetime(keep: Duration) -> Duration {
+        keep.max(DEFAULT_KEEP)
+    }
+
+    fn encode(&self) -> Result<Vec<u8>, BoxError> {
+        let state = if self.result.is_some() { "done" } else { "begun" };
+        let line = format!("{state} {:016x}\n", self.run);
+        Ok([line.as_bytes(), self.result().unwrap_or_default()].concat())
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, BoxError> {
+        let end =
+            bytes.iter().position(|&byte| byte == b'\n').ok_or("its first line is missing")?;
+        let mut words = str::from_utf8(&bytes[..end])?.split(' ');
+        let result = match words.next() {
+            Some("begun") => None,
+            Some("done") => Some(bytes[end + 1..].to_vec()),
+            _ => return Err("its state is neither `begun` nor `done`".into()),
+        };
+        Ok(Self { run: u64::from_str_radix(words.next().unwrap_or_default(), 16)?, result })
+    }
+}
+
+impl fmt::Debug for OnceRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "OnceRecord({:016x}, {:?})", self.run, self.result().map(Length))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn record_of_an_unknown_layout_is_refused_and_further_words_are_ignored() {
+        for bad in [&b""[..], b"done 01", b"done\n", b"failed 01\n", b"done xy\n", b"\xff\n"] {
+            assert!(OnceRecord::decode(bad).is_err(), "{}", bad.escape_ascii());
+        }
+        let done = OnceRecord::begun(1).done(b"\n\xff".to_vec());
+        assert_eq!(OnceRecord::decode(b"done 01 later\n\n\xff").unwrap(), done);
+    }
+}

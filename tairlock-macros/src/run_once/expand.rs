@@ -1,0 +1,80 @@
+//! The expansion of `#[run_once]`: one call around an untouched body.
+
+use proc_macro2::{Span, TokenStream};
+use quote::{ToTokens, quote_spanned};
+use syn::ext::IdentExt;
+
+use super::model::Model;
+use crate::{
+    distributed_lock::model::FnKind,
+    syntax::{
+        arguments::argument_names,
+        body::{closed_block, return_type_hint, with_arguments},
+        function::Output,
+        key_expression::key_expression,
+    },
+};
+
+impl ToTokens for Model {
+    fn to_tokens(&self, tokens: &mut TokenStream) {
+        let span = Span::mixed_site();
+        let awaited = |output, body: TokenStream| {
+            let hint = return_type_hint(&self.krate, output);
+            let call = self.call(output, &quote_spanned!(span=> async move { #hint #body }));
+            quote_spanned!(span=> #call.await)
+        };
+        let body = match &self.fn_kind {
+            FnKind::Async { arguments, body, output, .. } => {
+                awaited(output, with_arguments(arguments, body))
+            }
+            FnKind::Blocking { arguments, body, output } => {
+                let (ty, body) = (&output.ty, with_arguments(arguments, body));
+                self.call(output, &quote_spanned!(span=> -> #ty { #body }))
+            }
+            FnKind::NestedAsync { nested, output } => {
+                nested.with_block(awaited(output, closed_block(&nested.block)))
+            }
+        };
+        self.function.with_body(&body, tokens);
+    }
+}
+
+impl Model {
+    /// Returns the statements that run a closure once. `closure` is what follows its parameters.
+    fn call(&self, output: &Output, closure: &TokenStream) -> TokenStream {
+        let (span, krate, options) = (Span::mixed_site(), &self.krate, &self.options);
+        let private = quote_spanned!(span=> #krate::__private);
+        let names = argument_names(&self.function.sig);
+        let key = options.key.as_ref().map(|key| key_expression(&private, &key.value, &names));
+        let client = match &options.using {
+            Some(using) => {
+                let client = using.value.reference();
+                quote_spanned!(span=> #private::Some(#client))
+            }
+            None => quote_spanned!(span=> #private::None),
+        };
+        // The location of the return type, so that rustc reports there that it cannot be stored or skipped.
+        let at = output.span.resolved_at(span);
+        let once = match options.codec.as_ref().and_then(|codec| codec.value.expr(&private)) {
+            Some(codec) => quote_spanned!(at=> #private::once_with(#client, #key, #codec)),
+            None => quote_spanned!(at=> #private::once(#client, #key)),
+        };
+        let label = self.function.sig.ident.unraw().to_string();
+        let label = options.name.is_none().then(|| quote_spanned!(span=> .name(#label)));
+        let is_skip = options.on_busy.as_ref().is_some_and(|provided| provided.value.skip);
+        // A call that may be skipped does not wait by default.
+        let wait = (is_skip && options.wait.is_none())
+            .then(|| quote_spanned!(span=> .wait(#private::Duration::ZERO)));
+        let skipped = match is_skip {
+            true => quote_spanned!(at=> #private::Some(#private::SkipValue::skipped)),
+            false => quote_spanned!(at=> #private::None),
+        };
+        let setters = options.setters(&private);
+        let attempt = options.attempt.as_ref().map(|provided| provided.value.0.to_token_stream());
+        let attempt = attempt.unwrap_or_else(|| quote_spanned!(span=> _));
+        quote_spanned! {span=>
+            let once = #once #label #wait #setters;
+            once.run_or_skip(#skipped, move |#attempt| #closure)
+        }
+    }
+}

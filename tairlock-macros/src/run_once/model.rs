@@ -1,0 +1,95 @@
+//! The validated model of `#[run_once]`, made from syntax.
+
+use proc_macro2::{Span, TokenStream};
+use quote::{ToTokens, quote};
+use syn::Signature;
+
+use super::options::Options;
+use crate::{
+    distributed_lock::model::FnKind,
+    syntax::{
+        arguments::argument_names,
+        attribute_order::{AttributeGroup, OwnAttribute, RUN_ONCE},
+        crate_path::RuntimeCrate,
+        function::Function,
+        key_check::check_key,
+        validate::{self, AttributeNames, Errors, InvalidItem},
+    },
+};
+
+const NAMES: AttributeNames = AttributeNames {
+    attribute: RUN_ONCE,
+    verb: "run",
+    resource: "result",
+    position: "under the lock",
+    late_future: "the lock would be released by then",
+};
+
+/// A function whose body runs once. Expansion of a model cannot fail.
+pub(crate) struct Model {
+    pub(super) function: Function,
+    pub(super) krate: TokenStream,
+    pub(super) options: Options,
+    pub(super) fn_kind: FnKind,
+}
+
+impl Model {
+    /// Checks the attribute of `group` on `item`. A second one is rejected.
+    pub(crate) fn new(group: AttributeGroup, item: TokenStream) -> Result<Self, InvalidItem> {
+        let mut function: Function = match syn::parse2(item.clone()) {
+            Ok(function) => function,
+            Err(error) => return Err(validate::not_a_function(RUN_ONCE, item, error)),
+        };
+        let mut errors = Errors::default();
+        let mut attributes = group.attributes.into_iter();
+        let OwnAttribute { args, span } = attributes
+            .next()
+            .unwrap_or_else(|| OwnAttribute { args: TokenStream::new(), span: Span::call_site() });
+        let options = parse_options(args, span, &function.sig, &mut errors);
+        for OwnAttribute { span, .. } in attributes {
+            errors.at(
+                span,
+                "`#[run_once]` is given twice, and a function has one result: remove one",
+            );
+        }
+        if group.is_repeated {
+            let message = "the result would be stored before the update is committed: put `#[run_once]` above \
+                           `#[optimistic_retry]`";
+            errors.at(span, message);
+        }
+        validate::check_signature(&NAMES, &function, &mut errors);
+        let body = validate::find_body(&NAMES, &function, &mut errors);
+        let body_kind = validate::find_body_kind(&NAMES, &mut function.sig, &body, &mut errors);
+        let (runtime, keyword) = RuntimeCrate::of(&function.sig, &body_kind);
+        let krate = match &options.krate {
+            Some(provided) => Ok(provided.value.0.to_token_stream()),
+            None => runtime.path(RUN_ONCE, keyword),
+        };
+        let krate = krate.map_err(|error| errors.add(error)).unwrap_or_default();
+        if let Some(error) = errors.0 {
+            // Without the expansion, an argument that only the key uses would be reported as unused.
+            return Err(InvalidItem { error, item: quote!(#[allow(unused_variables)] #function) });
+        }
+        let fn_kind = FnKind::new(&mut function.sig, body, body_kind, &options.user_tokens());
+        Ok(Self { function, krate, options, fn_kind })
+    }
+}
+
+fn parse_options(args: TokenStream, span: Span, sig: &Signature, errors: &mut Errors) -> Options {
+    let (options, error) = Options::parse(args);
+    let names = argument_names(sig);
+    match (error, &options.key) {
+        (Some(error), _) => errors.add(error),
+        (None, Some(key)) => check_key(&key.value, &names, errors),
+        (None, None) => {
+            errors.at(span, "`key` is missing: name the work, as in `key = \"invoice:{id}\"`");
+        }
+    }
+    let attempt = options.attempt.as_ref().map(|provided| &provided.value.0);
+    if let Some(attempt) = attempt.filter(|attempt| names.contains(attempt)) {
+        let message =
+            format!("the function has an argument `{attempt}`: give the run another name");
+        errors.at(attempt.span(), message);
+    }
+    options
+}

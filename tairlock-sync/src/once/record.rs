@@ -1,0 +1,157 @@
+//! [`admit`] and [`LockedRecord`]: the reads and writes by which `once` and the idempotency layer follow the rules of the core.
+// Made of `tairlock/src/once/record.rs` by `TWINS=overwrite cargo tidy`: edit it there.
+
+use std::fmt;
+
+use tairlock_core::once::{LockStatus, Progress, Verdict, may_replace, verdict};
+
+use crate::{Error, Expiry, Lock, LockGuard, Operation, Versioned};
+
+/// What the record and the lock allow a caller to do.
+#[derive(Debug)]
+pub enum Admitted<R, T> {
+    /// The work has ended with this result.
+    Replay(T),
+    /// The caller may run the work.
+    Run(Box<LockedRecord<R>>),
+    /// Others had the lock for all of the wait, or an enclosing call has it. This is the error of the acquire.
+    InProgress(Error),
+    /// An earlier run has begun, and has lost its lock.
+    Unknown,
+}
+
+/// Decides by `found`, the record as the caller has just read it. If that has no result, waits for `lock`, and decides by the
+/// record then. `result_of` returns the result in a record, if its run has ended.
+///
+/// # Errors
+/// The error of `result_of`, of a read, or of an acquire that did not find the lock busy.
+pub fn admit<R, T, E: From<Error>>(
+    record: &Versioned<R>,
+    mut found: Option<R>,
+    lock: &Lock,
+    reruns: bool,
+    result_of: impl Fn(&R) -> Result<Option<T>, E>,
+) -> Result<Admitted<R, T>, E> {
+    let mut acquired: Option<Result<LockGuard, Error>> = None;
+    loop {
+        let status = match &acquired {
+            None => LockStatus::NotRequested,
+            Some(Ok(_)) => LockStatus::Held,
+            Some(Err(_)) => LockStatus::Busy,
+        };
+        // In a block of its own, so that the future does not hold a `T`.
+        let unknown = {
+            let progress = match &found {
+                None => Progress::Missing,
+                Some(found) => result_of(found)?.map_or(Progress::Begun, Progress::Done),
+            };
+            match (verdict(progress, status, reruns), acquired.take()) {
+                (Verdict::Replay(result), _) => return Ok(Admitted::Replay(result)),
+                (Verdict::Run, Some(Ok(guard))) => {
+                    let locked = LockedRecord { guard, record: record.clone(), earlier: found };
+                    return Ok(Admitted::Run(Box::new(locked)));
+                }
+                (Verdict::InProgress, Some(Err(error))) => return Ok(Admitted::InProgress(error)),
+                (Verdict::Unknown, Some(Ok(guard))) => Some(guard),
+                _ => None,
+            }
+        };
+        if let Some(guard) = unknown {
+            // Awaited, because a next caller that does not wait would take the lock for a run in progress.
+            _ = guard.release();
+            return Ok(Admitted::Unknown);
+        }
+        acquired = match lock.acquire() {
+            Err(error) if !error.is_busy() && !matches!(error, Error::WouldDeadlock { .. }) => {
+                return Err(error.into());
+            }
+            acquired => Some(acquired),
+        };
+        found = record.read()?.map(|snapshot| snapshot.value);
+    }
+}
+
+/// A record whose lock is held: the right to run the work.
+///
+/// Each write returns `false` if the record is that of another run, and leaves that as it is. Each can be repeated.
+pub struct LockedRecord<R> {
+    guard: LockGuard,
+    record: Versioned<R>,
+    /// The record of an earlier run whose outcome is unknown.
+    earlier: Option<R>,
+}
+
+impl<R: Clone + PartialEq> LockedRecord<R> {
+    /// Returns the guard of the lock.
+    pub const fn guard(&self) -> &LockGuard {
+        &self.guard
+    }
+
+    /// Returns whether an earlier run may have done the work.
+    #[must_use]
+    pub const fn is_rerun(&self) -> bool {
+        self.earlier.is_some()
+    }
+
+    /// Records that the run has `begun`.
+    ///
+    /// # Errors
+    /// The error of the write, which may have been executed: the caller must [`undo`](Self::undo) it. The doubt is about the
+    /// record and not about the work, so the error is never [`Error::MaybeCommitted`].
+    pub fn begin(&self, begun: &R) -> Result<bool, Error> {
+        let written = replace(&self.record, self.earlier.as_ref(), Some(begun));
+        written.map_err(|error| match error {
+            Error::MaybeCommitted { key, error } => {
+                Error::Backend { key: Some(key), operation: Operation::Write, error }
+            }
+            error => error,
+        })
+    }
+
+    /// Records that the run which has `begun` is `done`, until `expiry`.
+    ///
+    /// # Errors
+    /// The error of the write.
+    pub fn complete(&self, begun: &R, done: &R, expiry: Expiry) -> Result<bool, Error> {
+        replace(&self.record.clone().expire(expiry), Some(begun), Some(done))
+    }
+
+    /// Records that the run which has `begun` did nothing. The outcome of an earlier run stays unknown.
+    ///
+    /// # Errors
+    /// The error of the write.
+    pub fn undo(&self, begun: &R) -> Result<bool, Error> {
+        replace(&self.record, Some(begun), self.earlier.as_ref())
+    }
+
+    /// Releases the lock. The record decides, so an error of the release does not matter.
+    pub fn release(self) {
+        _ = self.guard.release();
+    }
+}
+
+/// Stores `new` in the place of `old`. Returns `false` if another run has written the record.
+fn replace<R: Clone + PartialEq>(
+    record: &Versioned<R>,
+    old: Option<&R>,
+    new: Option<&R>,
+) -> Result<bool, Error> {
+    let change = |stored: &mut Option<R>| {
+        let is_ours = may_replace(stored.as_ref(), old, new);
+        if is_ours {
+            *stored = new.cloned();
+        }
+        Ok(is_ours)
+    };
+    match record.update_option(change) {
+        // No other run writes the same record, so a second write does no harm.
+        Err(Error::MaybeCommitted { .. }) => record.update_option(change),
+        replaced => replaced,
+    }
+}
+
+impl<R> fmt::Debug for LockedRecord<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LockedRecord").field("guard", &self.guard).finish_non_exhaustive()
+    }
+}

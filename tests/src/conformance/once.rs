@@ -1,0 +1,118 @@
+//! Work that runs once.
+
+use std::{
+    sync::atomic::{AtomicU8, Ordering},
+    thread,
+    time::Duration,
+};
+
+use tairlock::Error;
+
+use super::Context;
+use crate::driver::{OnceOptions, TestClient};
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// The error of a body.
+const DECLINED: Error = Error::NoDefaultClient;
+
+fn run(client: &dyn TestClient, options: &OnceOptions, result: &str) -> Result<String, Error> {
+    let ran = client.once(options, &mut |_| Ok(result.into()))?;
+    Ok(ran.map_or("skipped".to_owned(), |bytes| String::from_utf8(bytes).expect("text")))
+}
+
+/// Runs `call` on a thread of its own: a body runs inside its driver's executor, and in the scope of its lock.
+fn elsewhere<T: Send>(call: impl FnOnce() -> T + Send) -> T {
+    thread::scope(|scope| scope.spawn(call).join().expect("no panic"))
+}
+
+fn lifetime_of_record(context: Context<'_>) -> Duration {
+    context.test_server.ttl(&context.key("k:tairlock:once")).expect("a record")
+}
+
+pub(super) fn stores_its_result_for_keep(context: Context<'_>) {
+    let (first, second) = (context.client(), context.client());
+    let options = OnceOptions::new(context.key("k"));
+    let hurried = OnceOptions { wait: Duration::ZERO, ..options.clone() };
+    let ran = first.once(&options, &mut |_| {
+        assert_eq!(elsewhere(|| run(&*second, &hurried, "second")).expect("busy"), "skipped");
+        assert!(elsewhere(|| second.forget(&hurried)).expect_err("in progress").is_busy());
+        Ok(b"first\n".to_vec())
+    });
+    assert_eq!(ran.expect("it runs"), Some(b"first\n".to_vec()));
+    assert!((HOUR / 2..=HOUR).contains(&lifetime_of_record(context)));
+    // A stored result needs no lock.
+    context.test_server.steal(&options.key, "another");
+    assert_eq!(run(&*second, &hurried, "second").expect("stored"), "first\n");
+    context.test_server.delete(&options.key);
+    assert!(second.forget(&options).expect("forgotten"));
+    assert!(!second.forget(&options).expect("nothing to forget"));
+    assert_eq!(run(&*first, &options, "third").expect("it runs"), "third");
+}
+
+pub(super) fn tries_again_after_an_error(context: Context<'_>) {
+    let options = OnceOptions::new(context.key("k"));
+    let failed = context.client().once(&options, &mut |_| Err(DECLINED));
+    assert!(matches!(failed, Err(Error::NoDefaultClient)), "{failed:?}");
+    assert_eq!(run(&*context.client(), &options, "second").expect("it runs"), "second");
+}
+
+pub(super) fn reports_an_unknown_outcome(context: Context<'_>) {
+    let (first, second) = (context.client(), context.client());
+    let options = OnceOptions::new(context.key("k"));
+    let reruns = OnceOptions { rerun_unknown: true, ..options.clone() };
+    let assert_unknown = || {
+        let found = run(&*second, &options, "second");
+        assert!(matches!(found, Err(Error::OutcomeUnknown { .. })), "{found:?}");
+        assert!(lifetime_of_record(context) > HOUR * 23);
+    };
+    let failed = first.once(&options, &mut |attempt| {
+        assert!(!attempt.is_rerun());
+        attempt.mark_unknown();
+        Err(DECLINED)
+    });
+    assert!(matches!(failed, Err(Error::NoDefaultClient)), "{failed:?}");
+    assert_unknown();
+    // That a second run did nothing says nothing about the first.
+    let failed = first.once(&reruns, &mut |attempt| {
+        assert!(attempt.is_rerun());
+        Err(DECLINED)
+    });
+    assert!(matches!(failed, Err(Error::NoDefaultClient)), "{failed:?}");
+    assert_unknown();
+    assert_eq!(run(&*first, &reruns, "again").expect("it runs"), "again");
+    assert_eq!(run(&*second, &options, "second").expect("stored"), "again");
+}
+
+/// The first run loses its lock in the body, and goes on after a second one has ended.
+pub(super) fn keeps_the_record_of_a_later_run(context: Context<'_>) {
+    let (first, second) = (context.client(), context.client());
+    for (key, late) in [("ok", Ok(b"first".to_vec())), ("err", Err(DECLINED))] {
+        let options = OnceOptions::new(context.key(key));
+        let reruns = OnceOptions { rerun_unknown: true, ..options.clone() };
+        let ended = first.once(&options, &mut |_| {
+            context.test_server.delete(&options.key);
+            let found = elsewhere(|| run(&*second, &options, "second"));
+            assert!(matches!(found, Err(Error::OutcomeUnknown { .. })), "{found:?}");
+            assert_eq!(elsewhere(|| run(&*second, &reruns, "second")).expect("it runs"), "second");
+            late.clone()
+        });
+        assert_eq!(ended.expect_err("overtaken").is_lost(), late.is_ok());
+        assert_eq!(run(&*first, &options, "third").expect("stored"), "second");
+    }
+}
+
+pub(super) fn computes_a_cold_key_once(context: Context<'_>) {
+    let (clients, runs) = ([context.client(), context.client()], AtomicU8::new(0));
+    let options = OnceOptions::new(context.key("k"));
+    let call = |client: &dyn TestClient| {
+        let ran = client.once(&options, &mut |_| Ok(vec![runs.fetch_add(1, Ordering::SeqCst)]));
+        assert_eq!(ran.expect("a result"), Some(vec![0]));
+    };
+    thread::scope(|scope| {
+        for client in clients.iter().cycle().take(8) {
+            scope.spawn(|| call(&**client));
+        }
+    });
+    assert_eq!(runs.into_inner(), 1);
+}

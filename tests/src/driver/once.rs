@@ -1,0 +1,65 @@
+//! Work that runs once, through either driver.
+
+use std::time::Duration;
+
+use tairlock::{Error, OnceAttempt};
+
+use crate::HANG_TIMEOUT;
+
+/// The body of work that runs once.
+pub type OnceBody<'a> = &'a mut dyn FnMut(OnceAttempt) -> Result<Vec<u8>, Error>;
+
+/// The options of work that runs once.
+#[derive(Clone, Debug)]
+pub struct OnceOptions {
+    /// The key, without the client's prefix.
+    pub key: Vec<u8>,
+    /// See the driver's `Once`.
+    pub keep: Duration,
+    /// See the driver's `Once`.
+    pub wait: Duration,
+    /// See the driver's `Once`.
+    pub rerun_unknown: bool,
+}
+
+impl OnceOptions {
+    /// Work whose result stays for an hour, and whose callers wait for it.
+    #[must_use]
+    pub fn new(key: impl AsRef<[u8]>) -> Self {
+        let (key, keep) = (key.as_ref().to_vec(), Duration::from_secs(3_600));
+        Self { key, keep, wait: HANG_TIMEOUT, rerun_unknown: false }
+    }
+}
+
+/// The methods of `TestClient` for such work. `$run` turns a call into its result, and `$output` a result into what a body returns.
+macro_rules! methods {
+    (|$this:ident| $client:expr, |$call:ident| $run:expr, |$result:ident| $output:expr) => {
+        fn once(
+            &self,
+            options: &super::OnceOptions,
+            body: super::OnceBody<'_>,
+        ) -> Result<Option<Vec<u8>>, Error> {
+            let $this = self;
+            let once = $client.once_with(&options.key, Codec::BYTES).keep(options.keep);
+            let once = once.wait(options.wait).rerun_unknown(options.rerun_unknown);
+            let body = |attempt| {
+                let $result = body(attempt);
+                $output
+            };
+            if options.wait.is_zero() {
+                let $call = once.try_run(body);
+                return $run;
+            }
+            let $call = once.run(body);
+            $run.map(Some)
+        }
+
+        fn forget(&self, options: &super::OnceOptions) -> Result<bool, Error> {
+            let $this = self;
+            let once = $client.once_with(&options.key, Codec::BYTES).wait(options.wait);
+            let $call = once.forget();
+            $run
+        }
+    };
+}
+pub(super) use methods;

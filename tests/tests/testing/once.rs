@@ -1,0 +1,120 @@
+//! Work under `once` through lost messages, lost leases and cancellation, on the clock of the test kit.
+
+use std::{
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+};
+
+use tairlock::{
+    BackendErrorKind, Client, Error, LossReason, Operation, distributed_lock,
+    testing::{Fault, TestStore},
+};
+
+use crate::secs;
+
+const RECORD: &str = "k:tairlock:once";
+
+async fn run(client: Client, result: u32) -> Result<u32, Error> {
+    client.once("k").run(|_| async move { Ok(result) }).await
+}
+
+#[track_caller]
+fn assert_unknown(found: Result<u32, Error>) {
+    assert!(matches!(found, Err(Error::OutcomeUnknown { .. })), "{found:?}");
+}
+
+#[tokio::test]
+async fn lost_messages_of_the_record_repeat_no_work() {
+    for fault in [Fault::reply_lost, Fault::command_lost, Fault::disconnected] {
+        let (store, runs) = (Arc::new(TestStore::new()), Arc::new(AtomicU32::new(0)));
+        let lose_write = move |store: &TestStore| store.inject(fault().during(Operation::Write));
+        lose_write(&store);
+        let (in_body, counted) = (Arc::clone(&store), Arc::clone(&runs));
+        let running = tokio::spawn(async move {
+            let once = in_body.client().once("k");
+            once.run(|_| async {
+                lose_write(&in_body);
+                Ok::<_, Error>(counted.fetch_add(1, Ordering::SeqCst))
+            })
+            .await
+        });
+        store.advance(secs(20)).await;
+        assert_eq!(running.await.unwrap().unwrap(), 0);
+        assert_eq!(run(store.machine("b"), 9).await.unwrap(), 0);
+        assert_eq!(runs.load(Ordering::SeqCst), 1);
+    }
+}
+
+#[tokio::test]
+async fn body_does_not_run_unless_begun_is_recorded() {
+    let store = TestStore::new();
+    store.inject(Fault::refused(BackendErrorKind::OutOfMemory).on(RECORD).during(Operation::Write));
+    assert!(matches!(run(store.client(), 1).await, Err(Error::Backend { .. })));
+    assert_eq!(run(store.client(), 2).await.unwrap(), 2);
+}
+
+#[tokio::test]
+async fn result_that_cannot_be_recorded_is_returned_and_not_repeated() {
+    let store = TestStore::new();
+    let once = store.client().once("k");
+    let ran = once.run(|_| async {
+        store.inject(Fault::refused(BackendErrorKind::OutOfMemory).during(Operation::Write));
+        Ok::<_, Error>(1)
+    });
+    assert_eq!(ran.await.unwrap(), 1);
+    assert_unknown(run(store.machine("b"), 2).await);
+}
+
+#[tokio::test]
+async fn cancelled_run_is_unknown_for_a_day_although_keep_is_short() {
+    let store = TestStore::new();
+    let once = store.client().once::<u32>("k").keep(secs(1));
+    let running = tokio::spawn(async move { once.run(|_| pending::<Result<_, Error>>()).await });
+    store.advance(secs(60)).await;
+    running.abort();
+    store.advance(secs(23 * 3_600)).await;
+    assert_unknown(run(store.machine("b"), 2).await);
+    store.advance(secs(3_600)).await;
+    assert_eq!(run(store.machine("b"), 3).await.unwrap(), 3);
+}
+
+#[tokio::test]
+async fn run_that_loses_its_lease_still_stores_its_result() {
+    let store = TestStore::new();
+    let once = store.client().once("k");
+    let ran = once.run(|_| async {
+        store.lose("k", LossReason::Expired);
+        assert_unknown(run(store.machine("b"), 2).await);
+        Ok::<_, Error>(1)
+    });
+    assert_eq!(ran.await.unwrap(), 1);
+    assert_eq!(run(store.machine("b"), 3).await.unwrap(), 1);
+}
+
+/// Passed on with `?`, neither error says that nothing was done.
+#[tokio::test]
+async fn ambiguous_write_or_lost_lock_in_the_body_is_unknown() {
+    #[distributed_lock(key = "inner", using = store.client())]
+    async fn lose_lock(store: &TestStore) -> Result<u32, Error> {
+        store.lose("inner", LossReason::Expired);
+        Ok(1)
+    }
+    let store = TestStore::new();
+    let once = store.client().once("k");
+    assert!(once.run(|_| lose_lock(&store)).await.unwrap_err().is_lost());
+    assert_unknown(run(store.machine("b"), 2).await);
+
+    assert!(once.forget().await.unwrap());
+    store.inject(Fault::disconnected().on("total").always());
+    let total = store.client().versioned::<u32>("total");
+    let running =
+        tokio::spawn(
+            async move { once.run(|_| async { total.create(&1).await.map(|_| 1) }).await },
+        );
+    store.advance(secs(20)).await;
+    assert!(matches!(running.await.unwrap(), Err(Error::MaybeCommitted { .. })));
+    assert_unknown(run(store.machine("b"), 2).await);
+}

@@ -1,0 +1,35 @@
+use tairlock::{Error, optimistic_retry, run_once};
+
+#[run_once]
+async fn without_key() -> Result<(), Error> {
+    Ok(())
+}
+
+#[run_once("invoice")]
+async fn without_name() -> Result<(), Error> {
+    Ok(())
+}
+
+#[run_once(key = "k", keep = 0, attempt = "attempt")]
+async fn bad_values() -> Result<(), Error> {
+    Ok(())
+}
+
+#[run_once(key = "k", attempt = id)]
+async fn name_of_an_argument(id: u64) -> Result<u64, Error> {
+    Ok(id)
+}
+
+#[run_once(key = "a")]
+#[run_once(key = "b")]
+async fn twice() -> Result<(), Error> {
+    Ok(())
+}
+
+#[optimistic_retry]
+#[run_once(key = "k")]
+async fn below_a_retry() -> Result<(), Error> {
+    Ok(())
+}
+
+fn main() {}
