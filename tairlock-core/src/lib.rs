@@ -13,6 +13,7 @@ pub mod client;
 pub mod deprecated;
 pub mod dialect;
 pub mod doctor;
+pub mod driver;
 pub mod election;
 pub mod error;
 pub mod key;

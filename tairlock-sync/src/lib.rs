@@ -88,6 +88,7 @@ mod client;
 mod deprecated;
 mod driver;
 mod election;
+mod io;
 mod lock;
 mod once;
 mod value;
@@ -119,6 +120,9 @@ pub use r2d2;
 pub use redis;
 #[doc(hidden)]
 pub use tairlock_core::deprecated::root::*;
+#[cfg(feature = "redis")]
+#[doc(inline)]
+pub use tairlock_core::redis::Credentials;
 #[doc(inline)]
 pub use tairlock_core::{
     BackendError, BackendErrorKind, Codec, CommandSet, ConfigError, Confirm, DefaultCodec, Error,

@@ -138,6 +138,9 @@ pub mod memory {
 pub use redis;
 #[doc(hidden)]
 pub use tairlock_core::deprecated::root::*;
+#[cfg(feature = "redis")]
+#[doc(inline)]
+pub use tairlock_core::redis::Credentials;
 #[doc(inline)]
 pub use tairlock_core::{
     BackendError, BackendErrorKind, Codec, CommandSet, ConfigError, Confirm, DefaultCodec, Error,

@@ -355,3 +355,29 @@ fn updates_continue_after_the_end_of_a_runtime() {
     let stored = last.block_on(value.read()).expect("read").expect("a number").value;
     assert!((added..=added + TASKS * RUNTIMES).contains(&stored), "{stored} of {added}");
 }
+
+/// A `buffered` stream leaves its futures unpolled while its consumer works. The consumer's update of the same value waited
+/// for a timeout, and the first one ended with `MaybeCommitted` on TairString.
+#[tokio::test]
+async fn unpolled_update_delays_no_other() {
+    for (format, server) in servers() {
+        let server = server.start().expect("a server");
+        let client = tairlock::Client::builder().url(server.url());
+        let client = client.response_timeout(Duration::from_secs(60)).build();
+        let client = client.await.expect("a client");
+        let counter = client.versioned::<u64>("n").default(0).timeout(Duration::from_secs(60));
+        let add = || {
+            counter.update(|n| {
+                *n += 1;
+                Ok::<_, Error>(*n)
+            })
+        };
+        assert_eq!(add().await.expect("an update"), 1);
+        let mut unpolled = std::pin::pin!(add());
+        std::future::poll_fn(|cx| std::task::Poll::Ready(_ = unpolled.as_mut().poll(cx))).await;
+        let other = tokio::time::timeout(tairlock_tests::HANG_TIMEOUT, add()).await;
+        let mut counts = [other.expect(format), unpolled.await].map(|count| count.expect(format));
+        counts.sort_unstable();
+        assert_eq!(counts, [2, 3], "{format}");
+    }
+}

@@ -1,6 +1,9 @@
 //! Conversions between the commands, replies and errors of the core and those of redis-rs, for both drivers.
 
+mod callback;
+mod credentials;
 mod endpoints;
+mod login;
 mod refusal;
 mod sentinel_watch;
 mod subscriber;
@@ -11,10 +14,13 @@ mod url;
 #[cfg(test)]
 mod url_tests;
 
+pub use callback::CallbackError;
+pub use credentials::Credentials;
 pub use endpoints::{
     address_of, cluster, master_name, open_all, sentinel_master, sentinels, validate_seeds,
     with_address,
 };
+pub use login::{Access, Login};
 use redis::{
     Cmd, ErrorKind, Pipeline, ProtocolVersion, PushKind, RedisError, RedisWrite, ServerError, Value,
 };

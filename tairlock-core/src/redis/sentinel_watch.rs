@@ -12,7 +12,12 @@ use std::{
 use event_listener::{Event, EventListener, Listener};
 use redis::{Client, Connection, ConnectionAddr, ConnectionLike, PubSub, RedisError, RedisResult};
 
-use super::{address, connect_error, pipeline, reply, resp2, tls::choose_cryptography};
+use super::{
+    address, connect_error,
+    login::{Access, Login},
+    pipeline, reply, resp2,
+    tls::choose_cryptography,
+};
 use crate::{
     BackendError, BackendErrorKind,
     dialect::{self, Batch, Reply},
@@ -49,7 +54,7 @@ impl SentinelWatch {
         reason = "redis-rs reads a blocking connection on a thread"
     )]
     #[must_use]
-    pub fn start(name: String, sentinels: Vec<Client>, timeout: Duration) -> Self {
+    pub fn start(name: String, sentinels: Vec<Client>, access: &Access, timeout: Duration) -> Self {
         let count = sentinels.len();
         let shared = Arc::new(Shared {
             views: Mutex::new(SentinelViews::new(name.clone(), count, timeout, time::now())),
@@ -65,9 +70,9 @@ impl SentinelWatch {
             if let ConnectionAddr::TcpTls { .. } = sentinel.get_connection_info().addr() {
                 choose_cryptography();
             }
-            let of_thread = Arc::clone(&shared);
+            let (of_thread, login) = (Arc::clone(&shared), access.sentinel_login());
             let thread = std::thread::Builder::new().name("tairlock-sentinel".into());
-            if thread.spawn(move || of_thread.watch(index, &sentinel)).is_err() {
+            if thread.spawn(move || of_thread.watch(index, &sentinel, &login)).is_err() {
                 let text = "cannot ask a sentinel: the operating system provides no thread; raise its limit";
                 let error = BackendError::new(BackendErrorKind::Config, text);
                 shared.report(index, Err(error), time::now());
@@ -151,17 +156,20 @@ impl Shared {
         self.is_dropped.load(Ordering::Relaxed)
     }
 
-    fn watch(&self, index: usize, sentinel: &Client) {
+    fn watch(&self, index: usize, sentinel: &Client, login: &Login) {
         let address = address(sentinel.get_connection_info());
         while !self.is_dropped() {
             let began = time::now();
-            match self.connect(sentinel).and_then(|mut questions| {
-                self.ask(index, &mut questions, &address)?;
-                Ok(questions)
-            }) {
+            let watched = login.client_blocking(sentinel).and_then(|sentinel| {
+                let failed = |error| login.explain(self.error(&error, &address));
+                let mut questions = self.connect(&sentinel).map_err(failed)?;
+                self.ask(index, &mut questions, &address).map_err(failed)?;
                 // A connection that breaks later is no failure of the sentinel, unless the next one cannot be opened.
-                Ok(questions) => _ = self.follow(index, questions, sentinel, &address),
-                Err(error) => self.report(index, Err(self.error(&error, &address)), began),
+                _ = self.follow(index, questions, &sentinel, &address);
+                Ok(())
+            });
+            if let Err(error) = watched {
+                self.report(index, Err(error), began);
             }
             self.needed.listen().wait_timeout((began + SENTINEL_INTERVAL).since(time::now()));
         }

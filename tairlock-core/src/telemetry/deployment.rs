@@ -2,6 +2,8 @@
 
 use std::panic::catch_unwind;
 
+use crate::BackendError;
+
 /// Logs that the sentinels name `primary` in place of the server that the client was connected to.
 pub fn log_primary_replaced(name: &str, primary: &str) {
     // A subscriber that panics must not end the thread that asks the sentinel.
@@ -13,4 +15,11 @@ pub fn log_primary_replaced(name: &str, primary: &str) {
 /// Logs that `server` is a node of a cluster, whose other nodes the client cannot reach.
 pub fn log_cluster_node(server: &str, remedy: &str) {
     tracing::warn!(target: "tairlock", server, remedy, "the server is a node of a cluster; keys of other nodes will fail");
+}
+
+/// Logs that a callback gave no credentials or certificates for `server`.
+pub fn log_callback_failed(server: &str, error: &BackendError) {
+    _ = catch_unwind(|| {
+        tracing::warn!(target: "tairlock", server, %error, "the login was not renewed; the last one is used");
+    });
 }

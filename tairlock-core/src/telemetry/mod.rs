@@ -23,7 +23,7 @@ pub(crate) use self::trace::{
 };
 pub use self::{
     acquire::{AcquireTelemetry, WaiterGauge, record_rejected},
-    deployment::{log_cluster_node, log_primary_replaced},
+    deployment::{log_callback_failed, log_cluster_node, log_primary_replaced},
     lease::LeaseTelemetry,
     metrics::describe,
     trace::{log_outage, log_unrecorded_run, log_worker_restart},

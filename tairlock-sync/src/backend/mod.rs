@@ -12,6 +12,7 @@ use std::{fmt::Debug, sync::Arc, time::Duration};
 
 use tairlock_core::{
     doctor::Examination,
+    driver::{BoxFuture, backend as core},
     op::{Op, PubSubChannel, Response},
     proto::{Address, OnInvalidation},
     wait_queue::QueueSupport,
@@ -147,5 +148,47 @@ impl Backend {
     pub(crate) fn of_one_connection(connection: SharedConnection) -> Self {
         let commands = Arc::clone(&connection);
         Self { commands, background: connection, confirm: None, tracking: None }
+    }
+}
+
+/// The connection for commands, as the backend of the core's `driver`.
+#[derive(Clone, Debug)]
+pub(crate) struct Commands(SharedConnection);
+
+impl Commands {
+    pub(crate) fn backend(connection: &SharedConnection) -> Arc<dyn core::Backend> {
+        Arc::new(Self(Arc::clone(connection)))
+    }
+}
+
+impl core::Backend for Commands {
+    fn connection(
+        &self,
+        _role: core::ConnectionRole,
+        _timeout: Duration,
+    ) -> BoxFuture<'_, Result<core::SharedConnection, BackendError>> {
+        Box::pin(async { Ok(Arc::new(self.clone()) as core::SharedConnection) })
+    }
+
+    fn subscribe(
+        &self,
+        _channel: PubSubChannel,
+        _on_invalidation: OnInvalidation,
+    ) -> BoxFuture<'_, Result<core::SharedConnection, BackendError>> {
+        Box::pin(async { Err(tairlock_core::client::invalidations::no_listener()) })
+    }
+
+    fn address(&self) -> String {
+        format!("{:?}", self.0)
+    }
+}
+
+impl core::Connection for Commands {
+    fn execute<'a>(
+        &'a self,
+        op: &'a Op,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Response, BackendError>> {
+        Box::pin(async move { self.0.execute(op, timeout) })
     }
 }

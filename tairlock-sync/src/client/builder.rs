@@ -40,6 +40,8 @@ pub struct ClientBuilder {
     pub(crate) is_quorum: bool,
     pub(super) pool_size: Option<u32>,
     pub(crate) config: ClientConfig,
+    #[cfg(feature = "redis")]
+    pub(crate) access: tairlock_core::redis::Access,
 }
 
 /// Creates the backend when all options are set.
@@ -52,6 +54,8 @@ pub(crate) type UserPoolFactory = Box<dyn FnOnce(&BuildContext) -> SharedConnect
 /// The options of the client that its backend needs.
 pub(crate) struct BuildContext {
     pub(crate) options: ClientOptions,
+    #[cfg(feature = "redis")]
+    pub(crate) access: tairlock_core::redis::Access,
     pub(crate) pool_size: Option<u32>,
     pub(crate) quorum_size: Option<usize>,
     /// The connection over the caller's own pool, if one was set.
@@ -178,6 +182,8 @@ impl ClientBuilder {
             pool_size: self.pool_size,
             quorum_size: self.quorum_size,
             user_pool: None,
+            #[cfg(feature = "redis")]
+            access: self.access,
         };
         match (context.pool_size, &self.user_pool) {
             (Some(0), _) => return Err(ConfigError::Builder("a pool has at least 1 connection")),

@@ -49,7 +49,14 @@ impl ClientBuilder {
             }
             let (detection, timeout) =
                 (context.options.detection(), context.options.timeouts.connect);
-            Ok(ClusterBackend::new(&seeds?, detection, timeout, pool_size(context)).into_backend())
+            Ok(ClusterBackend::new(
+                &seeds?,
+                context.access.clone(),
+                detection,
+                timeout,
+                pool_size(context),
+            )
+            .into_backend())
         }))
     }
 }

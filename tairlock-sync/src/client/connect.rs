@@ -203,7 +203,14 @@ fn cluster_of(seed: redis::Client, context: &BuildContext) -> Result<Backend, Re
     {
         use crate::backend::redis::cluster::ClusterBackend;
         let (detection, timeout) = (context.options.detection(), context.options.timeouts.connect);
-        Ok(ClusterBackend::new(&[seed], detection, timeout, pool_size(context)).into_backend())
+        Ok(ClusterBackend::new(
+            &[seed],
+            context.access.clone(),
+            detection,
+            timeout,
+            pool_size(context),
+        )
+        .into_backend())
     }
     #[cfg(not(feature = "cluster"))]
     Err(RedirectObstacle::Feature)
@@ -219,7 +226,11 @@ pub(super) fn connector(
     client: &redis::Client,
     context: &BuildContext,
 ) -> Result<Connector, ConfigError> {
-    let connector =
-        Connector::new(client, context.options.detection(), context.options.timeouts.connect);
+    let connector = Connector::new(
+        client,
+        &context.access,
+        context.options.detection(),
+        context.options.timeouts.connect,
+    );
     connector.map_err(|error| ConfigError::Address(error.category().to_owned()))
 }

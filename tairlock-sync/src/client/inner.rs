@@ -1,18 +1,20 @@
 //! The shared state of a client, which its locks and guards hold.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, ops::Deref, sync::Arc};
 
 use tairlock_core::{
     client::{config::ClientOptions, state::ClientState},
     doctor::Examination,
+    driver::ClientCore,
     options::WaitMode,
     wait_queue::QueueSupport,
 };
 
 use crate::{
     BackendError,
-    backend::{Backend, SharedConnection},
+    backend::{Backend, Commands, SharedConnection},
     driver::{lease_worker::LeaseWorker, listener::Listener},
+    io::BlockingIo,
 };
 
 pub(crate) struct Inner {
@@ -21,7 +23,7 @@ pub(crate) struct Inner {
     pub(crate) lease_worker: Arc<LeaseWorker>,
     /// `None` if waiters poll, and no lease is watched.
     pub(crate) listener: Option<Arc<Listener>>,
-    pub(crate) state: ClientState,
+    pub(crate) core: Arc<ClientCore>,
     /// Whether the backend has connections for operations that replicas acknowledge.
     pub(crate) can_confirm: bool,
 }
@@ -45,7 +47,9 @@ impl Inner {
             state.fence_retention,
             clock,
         );
-        Self { commands, lease_worker, listener, state, can_confirm }
+        let (io, backend) = (Arc::new(BlockingIo::default()), Commands::backend(&commands));
+        let core = Arc::new(ClientCore { io, backend, state });
+        Self { commands, lease_worker, listener, core, can_confirm }
     }
 
     /// Returns a number that no other client has while this one lives.
@@ -74,6 +78,14 @@ impl Inner {
         if let Some(listener) = &self.listener {
             listener.close();
         }
+    }
+}
+
+impl Deref for Inner {
+    type Target = ClientCore;
+
+    fn deref(&self) -> &ClientCore {
+        &self.core
     }
 }
 

@@ -1,5 +1,7 @@
 //! [`Client`]: the entry point, with one backend, one lease manager, and the local wait queues.
 
+#[cfg(feature = "redis")]
+mod access;
 pub(crate) mod builder;
 #[cfg(feature = "cluster")]
 mod cluster;

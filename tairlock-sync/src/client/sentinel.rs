@@ -68,7 +68,12 @@ impl ClientBuilder {
             let name = master_name(&primary)?;
             let connector = connector(&primary, context)?;
             let timeout = context.options.timeouts.connect;
-            let connector = connector.following(SentinelWatch::start(name, sentinels, timeout));
+            let connector = connector.following(SentinelWatch::start(
+                name,
+                sentinels,
+                &context.access,
+                timeout,
+            ));
             Ok(backend(&Arc::new(connector), context))
         }))
     }

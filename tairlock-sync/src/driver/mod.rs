@@ -19,6 +19,7 @@ use tairlock_core::{
 };
 
 use crate::BackendError;
+pub(crate) use crate::io::block_on as complete;
 
 /// The connection of a state machine to its backend and to its waker.
 pub(crate) trait Transport<C> {

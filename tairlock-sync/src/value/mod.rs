@@ -3,17 +3,17 @@
 
 pub(crate) mod fenced;
 mod session;
-mod transport;
 
 use std::{fmt, sync::Arc};
 
 pub(crate) use session::UpdateSession;
 use tairlock_core::{
+    driver::value::access,
     proto::{CacheEntry, ValueOutcome},
     value::{Change, DefaultCodec, StoredValue, ValueOp, ValueRequest, WriteId},
 };
 
-use crate::{Client, Codec, Error, Key, Snapshot};
+use crate::{Client, Codec, Error, Key, Snapshot, driver::complete};
 
 /// A shared value with optimistic updates: clients read it, compute, and write it back, and no change is lost.
 ///
@@ -304,7 +304,8 @@ impl<T> Versioned<T> {
     ) -> Result<(ValueOp, ValueOutcome), Error> {
         let (client, request, cached) = self.validate()?;
         let op = op(request, WriteId::from_seed(client.inner().state.next_seed()))?;
-        let outcome = transport::access(client.inner(), request, op.clone())?;
+        let inner = client.inner();
+        let outcome = complete(&inner.state.clock, access(inner, request, op.clone()))?;
         cached.observe(&outcome.known(&op));
         if let Some(write) = outcome.as_write(&op) {
             write.record();

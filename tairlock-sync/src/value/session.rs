@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use tairlock_core::{
+    driver::value::UpdateCall,
     macro_support::nested_update::{Body, EndedWrite},
     proto::{CacheEntry, UpdateStep},
+    time::Clock,
     value::{Change, ValueRequest, WorkingCopy},
 };
 
-use super::transport::UpdateTransport;
-use crate::{Codec, Error, client::inner::Inner};
+use crate::{Codec, Error, client::inner::Inner, driver::complete};
 
 /// An update in progress: the caller takes a copy, changes it, and commits the change, until a commit succeeds.
 #[derive(Debug)]
@@ -18,7 +19,8 @@ pub(crate) struct UpdateSession<'a, T> {
     pub(crate) request: &'a ValueRequest,
     pub(crate) body: Body,
     working: WorkingCopy<T>,
-    transport: UpdateTransport<'a>,
+    call: UpdateCall<'a>,
+    clock: &'a Clock,
     /// The value to compute on next, if the last one was no longer current.
     next: Option<Option<Arc<[u8]>>>,
     /// The reason why the last changed copy cannot be written.
@@ -33,9 +35,9 @@ impl<'a, T> UpdateSession<'a, T> {
         codec: Codec<T>,
     ) -> Result<Self, Error> {
         let body = Body::of_update(inner.id(), &request.key, request.attempts)?;
-        let transport = UpdateTransport::begin(inner, request, cached)?;
+        let (call, clock) = (UpdateCall::begin(&inner.core, request, cached)?, &inner.state.clock);
         let working = WorkingCopy::new(request, codec);
-        Ok(Self { request, body, working, transport, next: None, refusal: None })
+        Ok(Self { request, body, working, call, clock, next: None, refusal: None })
     }
 
     /// Returns a copy to compute on: of the last known value, with the changes of the updates ahead. After a conflict, it is one
@@ -46,7 +48,8 @@ impl<'a, T> UpdateSession<'a, T> {
     pub(crate) fn next_copy(&mut self) -> Result<Option<T>, Error> {
         loop {
             if self.next.is_none() {
-                self.next = self.transport.drive().progress(&self.request.key)?;
+                self.next =
+                    complete(self.clock, self.call.next_step()).progress(&self.request.key)?;
             }
             let copy = self.next.take().flatten();
             match self.working.decode(copy.as_ref()) {
@@ -77,8 +80,8 @@ impl<'a, T> UpdateSession<'a, T> {
     /// # Errors
     /// As [`Versioned::update`](super::Versioned::update).
     pub(crate) fn commit(&mut self, change: Change) -> Result<bool, Error> {
-        self.transport.computed(change);
-        let (step, key) = (self.transport.drive(), &self.request.key);
+        self.call.computed(change);
+        let (step, key) = (complete(self.clock, self.call.next_step()), &self.request.key);
         if matches!(step, UpdateStep::Committed) {
             EndedWrite { key, is_committed: true, may_conflict: false }.record();
         }

@@ -36,6 +36,8 @@ pub struct ClientBuilder {
     pub(super) quorum_size: Option<usize>,
     pub(crate) is_quorum: bool,
     pub(crate) config: ClientConfig,
+    #[cfg(feature = "redis")]
+    pub(crate) access: tairlock_core::redis::Access,
 }
 
 /// Creates the backend when all options are set.
@@ -45,6 +47,8 @@ pub(crate) type BackendFactory =
 /// The options of the client that its backend needs.
 pub(crate) struct BuildContext {
     pub(crate) options: ClientOptions,
+    #[cfg(feature = "redis")]
+    pub(crate) access: tairlock_core::redis::Access,
     pub(crate) quorum_size: Option<usize>,
 }
 
@@ -168,7 +172,12 @@ impl ClientBuilder {
             ));
         };
         let (options, quorum_size) = (self.config.validate()?, self.quorum_size);
-        let context = BuildContext { options, quorum_size };
+        let context = BuildContext {
+            options,
+            quorum_size,
+            #[cfg(feature = "redis")]
+            access: self.access,
+        };
         if context.quorum_size.is_some() && !self.is_quorum {
             return Err(ConfigError::Builder(
                 "`quorum_size` was set without a quorum; call `.quorum(…)`",

@@ -161,6 +161,7 @@ pub(super) fn settings(context: &BuildContext) -> Settings {
         connect_timeout: connect,
         response_timeout: response,
         detection,
+        access: context.access.clone(),
         identify: false,
         redirects: None,
     }

@@ -1,10 +1,11 @@
 //! The shared state of a client, which its locks and guards hold.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, ops::Deref, sync::Arc};
 
 use tairlock_core::{
     client::{config::ClientOptions, state::ClientState},
     doctor::Examination,
+    driver::ClientCore,
     options::WaitMode,
     wait_queue::QueueSupport,
 };
@@ -13,14 +14,14 @@ use crate::{
     BackendError,
     backend::Backend,
     driver::{lease_worker::LeaseWorker, listener::Listener},
+    runtime::AsyncIo,
 };
 
 pub(crate) struct Inner {
-    pub(crate) backend: Arc<dyn Backend>,
     pub(crate) lease_worker: Arc<LeaseWorker>,
     /// `None` if waiters poll, and no lease is watched.
     pub(crate) listener: Option<Arc<Listener>>,
-    pub(crate) state: ClientState,
+    pub(crate) core: Arc<ClientCore>,
 }
 
 impl Inner {
@@ -39,7 +40,8 @@ impl Inner {
             state.fence_retention,
             clock,
         );
-        Self { backend, lease_worker, listener, state }
+        let core = Arc::new(ClientCore { io: Arc::new(AsyncIo), backend, state });
+        Self { lease_worker, listener, core }
     }
 
     /// Returns a number that no other client has while this one lives.
@@ -68,6 +70,14 @@ impl Inner {
         if let Some(listener) = &self.listener {
             listener.close();
         }
+    }
+}
+
+impl Deref for Inner {
+    type Target = ClientCore;
+
+    fn deref(&self) -> &ClientCore {
+        &self.core
     }
 }
 

@@ -69,7 +69,7 @@ impl ClientBuilder {
             let (primary, sentinels) = (primary?, sentinels?);
             let name = master_name(&primary)?;
             let timeout = context.options.timeouts.connect;
-            let watch = Arc::new(SentinelWatch::start(name, sentinels, timeout));
+            let watch = Arc::new(SentinelWatch::start(name, sentinels, &context.access, timeout));
             let source = ConnectionSource::Sentinels(watch, primary);
             Ok(Arc::new(RedisBackend::new(source, settings(context))))
         }))

@@ -7,17 +7,60 @@ mod smol;
 #[cfg(feature = "tokio")]
 mod tokio;
 
-use std::{future::Future, pin::Pin, time::Duration};
+use std::{
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    time::Duration,
+};
 
-use tairlock_core::time::{self, Clock, Timestamp};
+pub(crate) use tairlock_core::driver::BoxFuture;
+use tairlock_core::{
+    driver::{Executor, Io},
+    time::{self, Clock, Sleep, Timestamp},
+};
 
 use crate::{BackendError, BackendErrorKind};
 
 /// The name of the thread that runs background tasks.
 const BACKGROUND_THREAD: &str = "tairlock-lease";
 
-/// A future on the heap.
-pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+/// The timers and tasks of the runtime that a future is polled in.
+#[derive(Debug)]
+pub(crate) struct AsyncIo;
+
+impl Io for AsyncIo {
+    fn may_block(&self) -> bool {
+        false
+    }
+
+    fn check_executor(&self) -> Result<(), BackendError> {
+        Runtime::try_current().map(drop)
+    }
+
+    fn executor(&self) -> Executor {
+        Runtime::current().map_or_else(Executor::default, Runtime::executor)
+    }
+
+    fn sleep_until(&self, at: Timestamp) -> Sleep {
+        match Runtime::current() {
+            Some(runtime) => runtime.sleep_until(at),
+            // The future has left its runtime, and gets a timer of the background thread.
+            #[cfg(feature = "tokio")]
+            None if at != Timestamp::NEVER => tokio::sleep(at.since(time::now())),
+            None => Box::pin(std::future::pending()),
+        }
+    }
+
+    fn spawn_background(&self, task: BoxFuture<'static, ()>) {
+        spawn_background(task);
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        match Runtime::current() {
+            Some(runtime) => runtime.spawn(task),
+            None => spawn_background(task),
+        }
+    }
+}
 
 /// The runtime that a future is being polled in.
 ///
@@ -50,6 +93,10 @@ impl Runtime {
         let help = "no async runtime is running here; call from inside a tokio runtime, or enable tairlock's \
                     feature `smol` or `async-std`";
         Self::current().ok_or_else(|| BackendError::new(BackendErrorKind::Config, help))
+    }
+
+    pub(crate) fn executor(self) -> Executor {
+        Executor(BuildHasherDefault::<DefaultHasher>::default().hash_one(self))
     }
 
     /// Sleeps until `at`; for ever if that is [`Timestamp::NEVER`].
@@ -88,16 +135,6 @@ impl Runtime {
             Self::Tokio(_) => tokio::spawn(task),
             #[cfg(feature = "smol")]
             Self::Smol => smol::spawn(task),
-        }
-    }
-
-    /// Lets the other tasks that are ready run first.
-    pub(crate) async fn yield_now(self) {
-        match self {
-            #[cfg(feature = "tokio")]
-            Self::Tokio(_) => tokio::yield_now().await,
-            #[cfg(feature = "smol")]
-            Self::Smol => ::smol::future::yield_now().await,
         }
     }
 }
@@ -153,14 +190,6 @@ impl Runtime {
             #[cfg(feature = "smol")]
             Self::Smol => dial::connect(client, config).await,
         }
-    }
-}
-
-/// Runs `task` in the current runtime, or on the background thread if there is none.
-pub(crate) fn spawn(task: BoxFuture<'static, ()>) {
-    match Runtime::current() {
-        Some(runtime) => runtime.spawn(task),
-        None => spawn_background(task),
     }
 }
 

@@ -1,6 +1,6 @@
 //! tokio: timers of the caller's runtime, and a runtime of this crate's own for background tasks.
 
-use std::{future::poll_fn, io, panic::catch_unwind, sync::Mutex, task::Poll, time::Duration};
+use std::{io, panic::catch_unwind, sync::Mutex, time::Duration};
 
 use once_cell::sync::OnceCell;
 use tairlock_core::sync::lock_ignoring_poison;
@@ -39,22 +39,6 @@ pub(super) fn sleep(duration: Duration) -> BoxFuture<'static, ()> {
 
 pub(super) fn spawn(task: BoxFuture<'static, ()>) {
     tokio::spawn(task);
-}
-
-/// Lets the other tasks that are ready run first.
-///
-/// [`tokio::task::yield_now`] keeps the task on its thread until nothing else is to be done there. If a task blocks that thread
-/// meanwhile, no other thread can take this one over.
-pub(super) async fn yield_now() {
-    let mut has_yielded = false;
-    poll_fn(|cx| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }
 
 /// Returns the runtime on the background thread, after starting the thread if there is none.

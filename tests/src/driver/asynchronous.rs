@@ -46,6 +46,9 @@ pub(super) fn client<E: Executor>(
     if let Some(retention) = config.fence_retention {
         builder = builder.fence_retention(retention);
     }
+    if let Some(callback) = config.credentials() {
+        builder = builder.credentials(callback);
+    }
     if config.polls {
         builder = builder.wait_mode(WaitMode::Poll);
     }

@@ -42,6 +42,9 @@ impl Driver for BlockingDriver {
 if let Some(retention) = config.fence_retention {
 builder = builder.fence_retention(retention);
 }
+        if let Some(callback) = config.credentials() {
+            builder = builder.credentials(callback);
+        }
         if config.polls {
             builder = builder.wait_mode(WaitMode::Poll);
         }

@@ -8,15 +8,15 @@ mod once;
 mod permits;
 mod values;
 
-use std::{sync::Arc, task::Waker, time::Duration};
+use std::{fs, io, path::PathBuf, sync::Arc, task::Waker, time::Duration};
 
 pub use election::{ElectionOptions, TestTerm};
 pub use multi::TestGuards;
 pub use once::{OnceBody, OnceOptions};
 pub use permits::Part;
 use tairlock::{
-    CommandSet, Confirm, DetachedLease, Error, FencedSnapshot, Holder, Holders, Leader, Leadership,
-    Lease, ReleaseOutcome, doctor::Report,
+    CommandSet, Confirm, Credentials, DetachedLease, Error, FencedSnapshot, Holder, Holders,
+    Leader, Leadership, Lease, ReleaseOutcome, doctor::Report,
 };
 pub use values::{Change, Turns, Value, ValueOptions};
 
@@ -119,9 +119,16 @@ pub struct Config {
     pub confirm: Option<Confirm>,
     /// The retention of its fences, if not the default.
     pub fence_retention: Option<Duration>,
+    /// The file from which its callback reads the password.
+    pub password_file: Option<PathBuf>,
 }
 
 impl Config {
+    fn credentials(&self) -> Option<impl Fn(&str) -> io::Result<Credentials> + use<>> {
+        let file = self.password_file.clone()?;
+        Some(move |_: &str| fs::read_to_string(&file).map(Credentials::new))
+    }
+
     fn endpoint(&self) -> Option<Endpoint> {
         self.url.clone().map(Endpoint::Url).or_else(|| self.endpoint.clone())
     }

@@ -69,7 +69,8 @@ impl Certificates {
     }
 
     /// The server's settings that name files.
-    pub(super) fn settings(&self) -> [(&'static str, PathBuf); 3] {
+    #[must_use]
+    pub fn settings(&self) -> [(&'static str, PathBuf); 3] {
         [
             ("tls-ca-cert-file", self.file("authority.crt")),
             ("tls-cert-file", self.file("server.crt")),

@@ -3,6 +3,7 @@
 mod cluster;
 mod confirm;
 mod contention;
+mod credentials;
 mod doctor;
 mod failover;
 mod plain_url;

@@ -1,8 +1,12 @@
 //! Servers that speak TLS, with certificates that only the caller knows of.
 
-use std::time::Duration;
+use std::{
+    convert::Infallible,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
-use redis::{Client, TlsCertificates};
+use redis::{Client, ClientTlsConfig, TlsCertificates};
 use tairlock::{BackendErrorKind, ReleaseOutcome};
 use tairlock_core::client::url_options::UrlOptions;
 use tairlock_tests::{HANG_TIMEOUT, Server, deployment::Cluster, server::Certificates};
@@ -79,4 +83,46 @@ fn mismatch_of_tls_names_its_remedy() {
             assert!(remedies.iter().any(|remedy| text.contains(remedy)), "{remedies:?}: {text}");
         }
     }
+}
+
+/// The server's authority is replaced, and with it the certificate that the server requires of its clients.
+#[test]
+fn renewed_client_certificate_is_used_for_new_connections() {
+    let start = |certificates: &Certificates| {
+        let server = Server::redis7().tls(certificates).config(["tls-auth-clients", "yes"]);
+        server.start().expect("a server")
+    };
+    let [old, new] = [(); 2].map(|()| Certificates::create().expect("certificates"));
+    let (server, current) = (start(&old), Arc::new(Mutex::new(old)));
+    let of_callback = Arc::clone(&current);
+    let callback = move |_: &str| {
+        let certificates = of_callback.lock().expect("no panic");
+        let (client_cert, client_key) = certificates.client();
+        let client_tls = Some(ClientTlsConfig { client_cert, client_key });
+        Ok::<_, Infallible>(TlsCertificates {
+            client_tls,
+            root_cert: Some(certificates.authority()),
+        })
+    };
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let blocking = tairlock_sync::Client::builder().url(server.tls_url());
+    let blocking = blocking.connect_timeout(HANG_TIMEOUT).certificates(callback.clone());
+    let blocking = blocking.build().expect("a client");
+    let asynchronous = tairlock::Client::builder().url(server.tls_url());
+    let asynchronous = asynchronous.connect_timeout(HANG_TIMEOUT).certificates(callback);
+    let asynchronous = runtime.block_on(asynchronous.build()).expect("a client");
+
+    let mut cli = server.cli();
+    let mut replace = redis::cmd("CONFIG");
+    replace.arg("SET");
+    for (name, file) in new.settings() {
+        replace.arg(name).arg(file.to_str());
+    }
+    replace.exec(&mut cli).expect("other certificates");
+    *current.lock().expect("no panic") = new;
+    redis::cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).exec(&mut cli).expect("KILL");
+
+    drop(blocking.lock("a").wait(HANG_TIMEOUT).acquire().expect("a free lock"));
+    let lock = asynchronous.lock("b").wait(HANG_TIMEOUT);
+    drop(runtime.block_on(lock.acquire()).expect("a free lock"));
 }

@@ -307,7 +307,7 @@ impl Progress {
             // The commit may not be polled before its request has ended.
             return self.deadline;
         }
-        // A commit in the future of another caller stops if that is not polled, and so may the first of the group.
+        // A task goes on by itself, so that one timer for each group is enough.
         let is_certain = self.options.scope == CommitScope::All && queue.committer.owner.is_none();
         if !is_certain || queue.is_first_of_group(caller.sequence) {
             queue.takeover_at()

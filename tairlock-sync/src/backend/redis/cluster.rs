@@ -13,7 +13,7 @@ use tairlock_core::{
     dialect::{DetectionOptions, cluster_slots, parse_cluster_slots},
     op::{Op, Response},
     proto::{Address, ClusterRequest, NodeRequest, SlotRange, Topology},
-    redis::{address_of, connect_error, with_address},
+    redis::{Access, address_of, connect_error, with_address},
     sync::lock_ignoring_poison,
     time,
     wait_queue::QueueSupport,
@@ -35,6 +35,7 @@ const MIN_SLOTS_TIMEOUT: Duration = Duration::from_millis(50);
 pub(crate) struct ClusterBackend {
     /// The settings of the connection to any node, whose address is replaced.
     template: Client,
+    access: Access,
     detection: DetectionOptions,
     connect_timeout: Duration,
     pool_size: u32,
@@ -47,6 +48,7 @@ impl ClusterBackend {
     /// Creates the backend from `seeds`: one node or more, on TCP. All nodes are reached with the settings of the first.
     pub(crate) fn new(
         seeds: &[Client],
+        access: Access,
         detection: DetectionOptions,
         connect_timeout: Duration,
         pool_size: u32,
@@ -54,7 +56,7 @@ impl ClusterBackend {
         let topology = Mutex::new(Topology::new(seeds.iter().filter_map(address_of).collect()));
         let (refresh, nodes) = (Arc::default(), Mutex::default());
         let template = seeds[0].clone();
-        Self { template, detection, connect_timeout, pool_size, topology, refresh, nodes }
+        Self { template, access, detection, connect_timeout, pool_size, topology, refresh, nodes }
     }
 
     /// Returns the connections to the cluster, by their purpose.
@@ -82,7 +84,8 @@ impl ClusterBackend {
         }
         let failed = |error: redis::RedisError| connect_error(&error, &address.to_string());
         let client = with_address(&self.template, address).map_err(failed)?;
-        let connector = Connector::new(&client, self.detection.clone(), self.connect_timeout);
+        let connector =
+            Connector::new(&client, &self.access, self.detection.clone(), self.connect_timeout);
         let connector = Arc::new(connector.map_err(failed)?);
         let node = Arc::new(ClusterNode::new(connector, self.pool_size));
         nodes.insert(address.clone(), Arc::clone(&node));

@@ -13,7 +13,8 @@ use tairlock_core::{
     op::{Op, Response},
     proto::{ConnectPurpose, Failovers, Generation},
     redis::{
-        SentinelWatch, address, connect_error, tls::choose_cryptography, unused_key, with_address,
+        Access, Login, SentinelWatch, address, connect_error, tls::choose_cryptography, unused_key,
+        with_address,
     },
     sync::lock_ignoring_poison,
     time::{self, Timestamp},
@@ -23,7 +24,10 @@ use super::{
     backoff::ServerBackoff, handshake::minimal_handshake, reconnect_epoch::ReconnectEpoch,
     session::Session,
 };
-use crate::{BackendError, BackendErrorKind, Confirm};
+use crate::{
+    BackendError, BackendErrorKind, Confirm,
+    io::{BlockingIo, block_on},
+};
 
 /// The minimum time to read a reply that has arrived.
 const MIN_READ_TIMEOUT: Duration = Duration::from_millis(2);
@@ -31,6 +35,7 @@ const MIN_READ_TIMEOUT: Duration = Duration::from_millis(2);
 /// Opens connections to one server.
 pub(crate) struct Connector {
     client: Client,
+    login: Login,
     /// The source of the server's address, if that is not `client`'s.
     pub(super) sentinels: Option<SentinelWatch>,
     /// The database to select on a new connection. `client` does not select it.
@@ -128,6 +133,7 @@ impl Connector {
     /// The error of redis-rs if `client` is unusable.
     pub(crate) fn new(
         client: &Client,
+        access: &Access,
         detection: DetectionOptions,
         timeout: Duration,
     ) -> RedisResult<Self> {
@@ -137,6 +143,7 @@ impl Connector {
         let (client, db) = minimal_handshake(client)?;
         Ok(Self {
             client,
+            login: access.login(),
             sentinels: None,
             db,
             detector: Detector::new(detection),
@@ -330,10 +337,17 @@ impl Connector {
     /// generation of a connection to it.
     pub(super) fn resolve(&self, timeout: Duration) -> Result<(Client, Generation), BackendError> {
         let generation = self.failovers.generation();
-        let Some(sentinels) = &self.sentinels else { return Ok((self.client.clone(), generation)) };
-        let primary = sentinels.wait_primary(timeout.min(self.timeout * 2))?;
-        let client = with_address(&self.client, &primary);
-        Ok((client.map_err(|error| connect_error(&error, &primary.to_string()))?, generation))
+        let client = match &self.sentinels {
+            Some(sentinels) => {
+                let primary = sentinels.wait_primary(timeout.min(self.timeout * 2))?;
+                let client = with_address(&self.client, &primary);
+                client.map_err(|error| connect_error(&error, &primary.to_string()))?
+            }
+            None => self.client.clone(),
+        };
+        let io = BlockingIo::default();
+        let client = self.login.client(&io, &client, timeout.min(self.timeout));
+        Ok((block_on(&time::Clock::system(), client)?, generation))
     }
 
     /// Returns the connection in `slot`, after opening one if there is none that works.
@@ -379,7 +393,7 @@ impl Connector {
             let text = format!("{address}: no connection within {:?}", self.timeout);
             return BackendError::new(BackendErrorKind::Unreachable, text);
         }
-        connect_error(error, &address)
+        self.login.explain(connect_error(error, &address))
     }
 }
 

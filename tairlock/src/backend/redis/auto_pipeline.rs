@@ -16,6 +16,7 @@ use futures_util::future::{Either, poll_immediate, select};
 use redis::{RedisError, RedisResult};
 use tairlock_core::{
     dialect::{Batch, Command, Reply},
+    driver::yield_now,
     sync::lock_ignoring_poison,
 };
 
@@ -135,7 +136,7 @@ impl Shared {
         drop(queue);
         let flush = Flush(Arc::clone(self));
         runtime.spawn(Box::pin(async move {
-            runtime.yield_now().await;
+            yield_now().await;
             flush.send(runtime).await;
         }));
     }

@@ -30,7 +30,7 @@ use tairlock_core::{
     doctor::Examination,
     op::{Op, PubSubChannel, Response},
     proto::{ConnectionHealth, Generation, OnInvalidation, Redirects},
-    redis::{InvalidationSubscriber, SentinelWatch, command_error},
+    redis::{Access, InvalidationSubscriber, SentinelWatch, command_error},
     sync::lock_ignoring_poison,
     time::{self, Timestamp},
     wait_queue::QueueSupport,
@@ -66,6 +66,7 @@ pub(crate) struct Settings {
     /// The time without a reply after which a connection is broken.
     pub(crate) response_timeout: Duration,
     pub(crate) detection: DetectionOptions,
+    pub(crate) access: Access,
     /// Whether to find out the server's run id.
     pub(crate) identify: bool,
     /// The reaction to a redirect, if the server is the client's only one.

@@ -12,7 +12,7 @@ use tairlock_core::{
     client::attempt::SharedAttempt,
     dialect::{self, Detector},
     proto::{ConnectBackoff, ConnectPurpose, Failovers},
-    redis::{address, connect_error, login_refusal, refusal, unused_key, with_address},
+    redis::{Login, address, connect_error, login_refusal, refusal, unused_key, with_address},
     sync::lock_ignoring_poison,
     time::{self, Timestamp},
     token::random_seed,
@@ -22,7 +22,7 @@ use super::{ConnectionSource, RedisConnection, Settings, raw::RawConnection};
 use crate::{
     BackendError, BackendErrorKind,
     backend::{ConnectionRole, finished},
-    runtime::Runtime,
+    runtime::{AsyncIo, Runtime},
 };
 
 /// Opens connections to one server.
@@ -32,6 +32,7 @@ pub(in crate::backend) struct Opener {
     pub(super) detector: Detector,
     pub(super) failovers: Arc<Failovers>,
     backoff: Mutex<ConnectBackoff>,
+    login: Login,
 }
 
 impl Opener {
@@ -42,11 +43,22 @@ impl Opener {
             ConnectionSource::Sentinels(watch, _) => Arc::clone(watch.failovers()),
             _ => Arc::default(),
         };
-        Arc::new(Self { source, settings, detector, failovers, backoff })
+        Arc::new(Self {
+            login: settings.access.login(),
+            source,
+            settings,
+            detector,
+            failovers,
+            backoff,
+        })
     }
 
-    /// Returns the client with the server's current address.
+    /// Returns the client with the server's current address, credentials and certificates.
     pub(super) async fn client(&self) -> Result<Client, BackendError> {
+        self.login.client(&AsyncIo, &self.locate().await?, self.settings.connect_timeout).await
+    }
+
+    async fn locate(&self) -> Result<Client, BackendError> {
         match &self.source {
             ConnectionSource::Client(client) => Ok(client.clone()),
             ConnectionSource::Sentinels(watch, template) => {
@@ -98,6 +110,7 @@ impl Opener {
             let text = format!("{}: no connection within {timeout:?}", self.address());
             Err(BackendError::new(BackendErrorKind::Unreachable, text))
         });
+        let connected = connected.map_err(|error| self.login.explain(error));
         let error = connected.as_ref().err();
         lock_ignoring_poison(&self.backoff).on_attempt(purpose, error, began, time::now());
         connected

@@ -12,10 +12,11 @@ use std::{
 use tairlock_tidy::files::root;
 
 /// The files below `src/` of both crates that have one source.
-const TWINS: [&str; 22] = [
+const TWINS: [&str; 23] = [
     "__private/once.rs",
     "__private/permits.rs",
     "__private/retry.rs",
+    "client/access.rs",
     "client/default.rs",
     "client/disabled/mod.rs",
     "client/doctor.rs",

@@ -249,24 +249,6 @@ fn stuck_commit_is_taken_over() {
 }
 
 #[test]
-fn commit_in_a_future_that_is_not_polled_is_taken_over_by_any_update() {
-    let mut server = server();
-    let mut client = Client::new(&mut server);
-    let [mut owner, mut first, mut last] = [(); 3].map(|()| client.update(&request()));
-    client.append(&mut owner, "o", at(0));
-    let mut stuck = client.commit.take().expect("a commit");
-    assert!(stuck.is_alone() && matches!(stuck.poll(at(0)), Step::Send { .. }));
-    client.append(&mut first, "f", at(0));
-    client.append(&mut last, "l", at(0));
-    // The first of the group is not polled either.
-    assert_eq!(client.poll(&mut last, at(1)).err(), Some(at(1_500)));
-    assert!(client.poll(&mut last, at(1_500)).is_err());
-    client.commit(&mut server, at(1_500));
-    assert!(client.is_committed(&mut last));
-    assert_eq!(text(&mut server), "-ofl");
-}
-
-#[test]
 fn late_update_makes_one_attempt_of_its_own() {
     let mut server = server();
     let mut client = Client::new(&mut server);

@@ -16,8 +16,8 @@ use crate::{
 
 /// The state machine that commits the updates of one value.
 ///
-/// The driver runs it until [`CommitProgress::Ended`]. An async driver does so in a task of its own, unless the machine
-/// [is alone](Self::is_alone). If the machine is dropped, or does not act for long, another one takes its place.
+/// The driver runs it until [`CommitProgress::Ended`]. An async driver does so in a task of its own.
+/// If the machine is dropped, or does not act for long, another one takes its place.
 pub struct Commit {
     entry: Arc<CacheEntry>,
     id: u64,
@@ -49,7 +49,7 @@ impl Commit {
         Self { entry, id, sender, options, is_alone, has_yielded: false, has_settled: false }
     }
 
-    /// Returns whether no other update depends on the machine. The caller may then run it without a task of its own.
+    /// Returns whether no other update would join its request. The caller may then send that before there is a task.
     #[must_use]
     pub const fn is_alone(&self) -> bool {
         self.is_alone

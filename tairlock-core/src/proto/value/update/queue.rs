@@ -404,7 +404,7 @@ impl UpdateQueue {
         let is_alone = self.flight.is_none()
             && !self.is_shared
             && self.open.members.len() + self.waiters.len() == 1;
-        let is_own = is_alone || caller.scope == CommitScope::One;
+        let is_own = caller.scope == CommitScope::One;
         let (id, owner) = (self.committer.id + 1, is_own.then_some(caller.sequence));
         self.committer = Committer { id, is_active: true, due: now, runtime, owner };
         // The last committer has gone.

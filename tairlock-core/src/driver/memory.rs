@@ -2,7 +2,12 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use tairlock_core::{
+use super::{
+    backend::{Backend, Connection, ConnectionRole, SharedConnection},
+    io::BoxFuture,
+};
+use crate::{
+    BackendError, Confirm,
     doctor::Examination,
     memory::{ChannelSubscription, SharedStore, Subscription},
     op::{Op, PubSubChannel, Response},
@@ -10,14 +15,13 @@ use tairlock_core::{
     wait_queue::QueueSupport,
 };
 
-use super::{Backend, Connection, ConnectionRole, SharedConnection};
-use crate::{BackendError, Confirm, runtime::BoxFuture};
-
 /// A [`SharedStore`], which is always reachable and responds at once.
-pub(crate) struct MemoryBackend(Arc<SharedStore>);
+pub struct MemoryBackend(Arc<SharedStore>);
 
 impl MemoryBackend {
-    pub(crate) fn new(store: Arc<SharedStore>) -> Self {
+    /// Creates the backend of `store`.
+    #[must_use]
+    pub const fn new(store: Arc<SharedStore>) -> Self {
         Self(store)
     }
 }

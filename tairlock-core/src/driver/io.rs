@@ -1,0 +1,99 @@
+//! [`Io`]: the timers and tasks of a driver.
+
+use std::{
+    fmt::Debug,
+    future::poll_fn,
+    pin::{Pin, pin},
+    task::Poll,
+    time::Duration,
+};
+
+use crate::{
+    BackendError,
+    client::attempt::AttemptOutcome,
+    time::{self, Clock, Sleep, Timestamp},
+};
+
+/// A future on the heap.
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Identifies the executor that polls a future. Its tasks and its connections end with it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Executor(pub u64);
+
+/// The timers and tasks of a driver.
+pub trait Io: Debug + Send + Sync {
+    /// Returns whether the current future may block its thread, because the thread is that of a blocking caller.
+    fn may_block(&self) -> bool;
+
+    /// Checks that the current thread can run a call.
+    ///
+    /// # Errors
+    /// [`BackendErrorKind::Config`](crate::BackendErrorKind::Config) outside of the runtimes that the driver knows.
+    fn check_executor(&self) -> Result<(), BackendError> {
+        Ok(())
+    }
+
+    /// Returns the executor that polls the current future.
+    fn executor(&self) -> Executor {
+        Executor::default()
+    }
+
+    /// Sleeps until `at` on the clock of the process.
+    fn sleep_until(&self, at: Timestamp) -> Sleep;
+
+    /// Runs a short task where no code of the program can delay it.
+    fn spawn_background(&self, task: BoxFuture<'static, ()>);
+
+    /// Runs a short task beside the caller's, whether or not the caller is polled.
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.spawn_background(task);
+    }
+
+    /// Sleeps until `at` on `clock`, which a test may move.
+    fn sleep_until_on(&self, clock: &Clock, at: Timestamp) -> Sleep {
+        clock.sleep_until(at, |at| self.sleep_until(at))
+    }
+}
+
+/// Waits for `future` for at most `limit`; `None` if it is not ready by then.
+pub async fn timeout<F: Future>(io: &dyn Io, limit: Duration, future: F) -> Option<F::Output> {
+    let (mut future, mut sleep) = (pin!(future), None);
+    poll_fn(|cx| match future.as_mut().poll(cx) {
+        Poll::Ready(output) => Poll::Ready(Some(output)),
+        Poll::Pending => {
+            let sleep = sleep.get_or_insert_with(|| io.sleep_until(time::now() + limit));
+            sleep.as_mut().poll(cx).map(|()| None)
+        }
+    })
+    .await
+}
+
+/// Waits for the outcome of an attempt, which goes on if the future is dropped.
+///
+/// # Errors
+/// That of the attempt.
+pub async fn finished<T: Clone>(outcome: &AttemptOutcome<T>) -> Result<T, BackendError> {
+    loop {
+        match outcome.get_or_listen() {
+            Ok(outcome) => return outcome,
+            Err(listener) => listener.await,
+        }
+    }
+}
+
+/// Lets the other tasks that are ready run first.
+///
+/// tokio's `yield_now` keeps the task on its thread until nothing else is to be done there. If a task blocks that thread
+/// meanwhile, no other thread can take this one over.
+pub async fn yield_now() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}

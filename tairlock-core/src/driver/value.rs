@@ -1,0 +1,164 @@
+//! The accesses and updates of versioned values.
+
+use std::{
+    fmt,
+    future::poll_fn,
+    sync::{Arc, Mutex},
+    task::{Context, Poll},
+};
+
+use super::{
+    client::ClientCore,
+    io::{BoxFuture, yield_now},
+    run::run,
+    tracked::Tracked,
+};
+use crate::{
+    Error, Operation,
+    proto::{
+        CacheEntry, Commit, CommitProgress, CommitScope, Update, UpdateOptions, UpdatePoll,
+        UpdateStep, ValueAccess, ValueOutcome,
+    },
+    telemetry::UpdateTelemetry,
+    time::{Sleep, Timestamp},
+    value::{Change, ValueOp, ValueRequest},
+};
+
+/// Executes `op` on the value of `request`.
+///
+/// # Errors
+/// [`Error::Backend`] if the current thread can run no call.
+pub async fn access(
+    client: &ClientCore,
+    request: &ValueRequest,
+    op: ValueOp,
+) -> Result<ValueOutcome, Error> {
+    check_executor(client, request)?;
+    let (timeout, seed, now) =
+        (client.state.timeouts.response, client.state.next_seed(), client.state.clock.now());
+    Ok(client.run(ValueAccess::new(op, timeout, now + request.timeout, seed, now)).await)
+}
+
+fn check_executor(client: &ClientCore, request: &ValueRequest) -> Result<(), Error> {
+    client.io.check_executor().map_err(|error| {
+        let key = Some(request.key.clone());
+        Error::Backend { key, operation: Operation::Read, error }
+    })
+}
+
+/// An update under way, with its place in the local queue of its value.
+pub struct UpdateCall<'a> {
+    client: &'a Arc<ClientCore>,
+    /// On the heap, because futures are moved, and the machine is most of an update's.
+    machine: Box<Update>,
+    /// The time before the first poll, which begins at once.
+    began: Option<Timestamp>,
+    telemetry: UpdateTelemetry,
+}
+
+impl<'a> UpdateCall<'a> {
+    /// Begins an update of the value of `cached`.
+    ///
+    /// # Errors
+    /// [`Error::Backend`] if the current thread can run no call.
+    pub fn begin(
+        client: &'a Arc<ClientCore>,
+        request: &ValueRequest,
+        cached: &Arc<CacheEntry>,
+    ) -> Result<Self, Error> {
+        check_executor(client, request)?;
+        let options = UpdateOptions {
+            timeout: client.state.timeouts.response,
+            scope: if client.io.may_block() { CommitScope::One } else { CommitScope::All },
+            runtime: client.io.executor().0,
+            grants: client.state.clock.grants().count(),
+        };
+        let (seed, now) = (client.state.next_seed(), client.state.clock.now());
+        let machine = Box::new(Update::new(Arc::clone(cached), request, options, seed, now));
+        let telemetry = UpdateTelemetry::begin(request.name);
+        Ok(Self { client, machine, began: Some(now), telemetry })
+    }
+
+    /// Takes the result of the computation.
+    pub fn computed(&mut self, change: Change) {
+        self.machine.computed(change);
+    }
+
+    /// Runs the update until the caller must compute, or until it has ended.
+    pub async fn next_step(&mut self) -> UpdateStep {
+        let (mut commit, mut sleep) = (None, None);
+        let clock = &self.client.state.clock;
+        let step = Tracked::new(clock, poll_fn(|cx| self.poll(&mut commit, &mut sleep, cx))).await;
+        self.telemetry.record_end(self.machine.summary());
+        step
+    }
+
+    fn poll(
+        &mut self,
+        own_commit: &mut Option<BoxFuture<'static, ()>>,
+        sleep: &mut Option<(Timestamp, Sleep)>,
+        cx: &mut Context<'_>,
+    ) -> Poll<UpdateStep> {
+        let (io, clock) = (&self.client.io, &self.client.state.clock);
+        let mut has_spawned = false;
+        loop {
+            if let Some(commit) = own_commit {
+                std::task::ready!(commit.as_mut().poll(cx));
+                *own_commit = None;
+            }
+            let now = self.began.take().unwrap_or_else(|| clock.now());
+            let wakeup_at = match self.machine.poll(now, cx.waker()) {
+                UpdatePoll::Done(step) => return Poll::Ready(step),
+                UpdatePoll::Commit(machine) => {
+                    let is_alone = machine.is_alone();
+                    let mut commit = Box::pin(commit(Arc::clone(self.client), machine));
+                    if io.may_block() {
+                        // A blocking caller polls until its update has ended.
+                        *own_commit = Some(commit);
+                    } else if has_spawned {
+                        // A runtime that shuts down drops new tasks, and this one when it yields.
+                        cx.waker().wake_by_ref();
+                        return Poll::Pending;
+                    } else if !is_alone || commit.as_mut().poll(cx).is_pending() {
+                        // Only a task waits for a reply. If this future did, and its stream were then left unpolled,
+                        // the next update of the value would wait for a timeout, and take the reply for lost.
+                        io.spawn(Box::pin(Tracked::new(clock, commit)));
+                        has_spawned = true;
+                    }
+                    continue;
+                }
+                UpdatePoll::Wait(Timestamp::NEVER) => return Poll::Pending,
+                UpdatePoll::Wait(wakeup_at) => wakeup_at,
+            };
+            let (_, timer) = match sleep {
+                Some(sleep) if sleep.0 == wakeup_at => sleep,
+                _ => sleep.insert((wakeup_at, io.sleep_until_on(clock, wakeup_at))),
+            };
+            std::task::ready!(timer.as_mut().poll(cx));
+            *sleep = None;
+        }
+    }
+}
+
+/// Commits the updates of one value until none waits.
+async fn commit(client: Arc<ClientCore>, machine: Commit) {
+    if client.io.check_executor().is_err() {
+        return;
+    }
+    let (machine, timers) = (Mutex::new(machine), (&*client.io, &client.state.clock));
+    while run(&machine, &*client, None, timers).await == CommitProgress::Yield {
+        yield_now().await;
+    }
+}
+
+impl Drop for UpdateCall<'_> {
+    fn drop(&mut self) {
+        self.telemetry.record_drop(self.machine.summary());
+    }
+}
+
+impl fmt::Debug for UpdateCall<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("UpdateCall").field("machine", &self.machine).finish_non_exhaustive()
+    }
+}

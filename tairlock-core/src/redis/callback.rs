@@ -1,0 +1,110 @@
+//! [`Callback`]: a function of the program that provides secrets, and may be slow or fail.
+
+use std::{
+    error::Error,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use crate::{
+    BackendError, BackendErrorKind,
+    client::attempt::{AttemptOutcome, SharedAttempt},
+    driver::{Io, finished, timeout},
+    telemetry::log_callback_failed,
+};
+
+/// The error of a callback.
+pub type CallbackError = Box<dyn Error + Send + Sync>;
+
+/// The function of the program. Its argument is the address of a server.
+pub(super) type Function<T> = Arc<dyn Fn(&str) -> Result<T, CallbackError> + Send + Sync>;
+
+/// The calls of a function for one server: one at a time, each on a thread of its own.
+pub(super) struct Callback<T> {
+    /// The builder's method that took the function.
+    name: &'static str,
+    function: Function<T>,
+    attempt: Arc<SharedAttempt<T>>,
+    last: Mutex<Last<T>>,
+}
+
+struct Last<T> {
+    value: Option<T>,
+    /// The error of the last call, if it failed.
+    error: Option<BackendError>,
+}
+
+impl<T: Clone + Send + Sync + 'static> Callback<T> {
+    pub(super) fn new(name: &'static str, function: &Function<T>) -> Arc<Self> {
+        let last = Mutex::new(Last { value: None, error: None });
+        Arc::new(Self { name, function: Arc::clone(function), attempt: Arc::default(), last })
+    }
+
+    fn last(&self) -> MutexGuard<'_, Last<T>> {
+        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the value of the last call that succeeded.
+    pub(super) fn last_value(&self) -> Option<T> {
+        self.last().value.clone()
+    }
+
+    /// Returns the error of the last call, if it failed.
+    pub(super) fn last_error(&self) -> Option<BackendError> {
+        self.last().error.clone()
+    }
+
+    /// Calls the function on this thread. If it fails, returns the last value, which the server may still accept.
+    pub(super) fn call(&self, address: &str) -> Result<T, BackendError> {
+        let called = catch_unwind(AssertUnwindSafe(|| (self.function)(address)));
+        match called.unwrap_or_else(|_| Err("it panicked".into())) {
+            Ok(value) => {
+                *self.last() = Last { value: Some(value.clone()), error: None };
+                Ok(value)
+            }
+            Err(cause) => self.fail(address, BackendErrorKind::Auth, &format!("failed: {cause}")),
+        }
+    }
+
+    /// Starts a call, unless one is under way.
+    #[expect(clippy::disallowed_methods, reason = "the program's function may block")]
+    pub(super) fn start(self: &Arc<Self>, address: &str) -> AttemptOutcome<T> {
+        let (outcome, lead) = self.attempt.join();
+        if let Some(lead) = lead {
+            let (callback, address) = (Arc::clone(self), address.to_owned());
+            let thread = std::thread::Builder::new().name("tairlock-login".into());
+            // Without a thread, the lead is dropped, which ends the attempt with an error.
+            drop(thread.spawn(move || lead.finish(callback.call(&address))));
+        }
+        outcome
+    }
+
+    /// As [`Callback::call`], without blocking, and within `limit`. With a last value to fall back on, half of that time is
+    /// left for the connection.
+    pub(super) async fn get(
+        self: &Arc<Self>,
+        io: &dyn Io,
+        address: &str,
+        limit: Duration,
+    ) -> Result<T, BackendError> {
+        let limit = if self.last_value().is_some() { limit / 2 } else { limit - limit / 8 };
+        match timeout(io, limit, finished(&self.start(address))).await {
+            Some(called) => called.or_else(|error| self.last_value().ok_or(error)),
+            None => {
+                let text = "did not return in time; raise `connect_timeout`";
+                self.fail(address, BackendErrorKind::Unreachable, text)
+            }
+        }
+    }
+
+    fn fail(&self, address: &str, kind: BackendErrorKind, what: &str) -> Result<T, BackendError> {
+        let error = BackendError::new(kind, format!("the callback `{}` {what}", self.name));
+        let is_first = self.last().error.replace(error.clone()).is_none();
+        let last = self.last_value();
+        if is_first && last.is_some() {
+            log_callback_failed(address, &error);
+        }
+        last.ok_or_else(|| error.with_address(address))
+    }
+}

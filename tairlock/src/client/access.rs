@@ -1,0 +1,61 @@
+//! The builder's callbacks for passwords and certificates that change.
+
+use std::error::Error;
+
+use crate::{ClientBuilder, Credentials};
+
+/// Passwords and certificates that change.
+impl ClientBuilder {
+    /// Sets the source of the password, in place of the URL's: for tokens that expire, and passwords that are rotated.
+    ///
+    /// `callback` is called for each new connection, with the server's `host:port`. It runs on a thread of its own, so it may
+    /// block, and its time is part of the [connect timeout](Self::connect_timeout). If it fails or is late, the client logs
+    /// that, and uses what it last returned. Its error is shown, and must not contain a secret.
+    ///
+    /// It applies to a server, the nodes of a cluster, the members of a quorum, and the primary that sentinels name.
+    ///
+    /// ```no_run
+    /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
+    /// use tairlock::{Client, Credentials};
+    ///
+    /// let client = Client::builder()
+    ///     .url("redis://billing@cache.example.com")
+    ///     .credentials(|_server| std::fs::read_to_string("/run/secrets/token").map(Credentials::new))
+    ///     .build()
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn credentials<E: Into<Box<dyn Error + Send + Sync>>>(
+        mut self,
+        callback: impl Fn(&str) -> Result<Credentials, E> + Send + Sync + 'static,
+    ) -> Self {
+        self.access.set_credentials(callback);
+        self
+    }
+
+    /// As [`ClientBuilder::credentials`], for the sentinels themselves.
+    #[cfg(feature = "sentinel")]
+    pub fn sentinel_credentials<E: Into<Box<dyn Error + Send + Sync>>>(
+        mut self,
+        callback: impl Fn(&str) -> Result<Credentials, E> + Send + Sync + 'static,
+    ) -> Self {
+        self.access.set_sentinel_credentials(callback);
+        self
+    }
+
+    /// Sets the source of the client's certificate, and of the authorities that it trusts.
+    ///
+    /// `callback` is called as that of [`ClientBuilder::credentials`] is, for each new connection with TLS, also to a sentinel.
+    /// Certificates that cannot be parsed count as a failure. Open connections keep theirs.
+    #[cfg(feature = "rustls")]
+    pub fn certificates<E: Into<Box<dyn Error + Send + Sync>>>(
+        mut self,
+        callback: impl Fn(&str) -> Result<redis::TlsCertificates, E> + Send + Sync + 'static,
+    ) -> Self {
+        self.access.set_certificates(move |server| {
+            let certificates = callback(server).map_err(Into::into)?;
+            Ok(redis::Client::build_with_tls("rediss://localhost", certificates)?)
+        });
+        self
+    }
+}

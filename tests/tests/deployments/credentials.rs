@@ -1,0 +1,146 @@
+//! Passwords that change while clients hold locks.
+
+use std::{fs, path::PathBuf, time::Duration};
+
+use tairlock::{BackendErrorKind, Error};
+use tairlock_tests::{
+    HANG_TIMEOUT, Server,
+    deployment::Sentinels,
+    driver::{Config, Driver, ElectionOptions, LockOptions, TestClient},
+    real_time::{await_renewal, scaled_ms},
+    server::Builder,
+    test_server::{Endpoint, TestServer},
+};
+use tempfile::TempDir;
+
+use crate::{cluster_of, for_either_driver, kind, take};
+
+for_either_driver!(
+    lease_and_term_outlast_rotations_on_one_server,
+    lease_and_term_outlast_rotations_in_a_cluster,
+    lease_and_term_outlast_rotations_under_sentinels,
+    lease_outlasts_rotations_on_a_quorum,
+    failed_callback_costs_no_lease,
+    errors_name_the_callback_and_show_no_password,
+);
+
+fn with_user() -> Builder {
+    Server::redis7().user("app on >secret-0 ~* &* +@all")
+}
+
+fn url(server: &Server) -> String {
+    format!("redis://app@{}", server.addr())
+}
+
+/// The file with the password of the user `app`.
+struct PasswordFile(TempDir);
+
+impl PasswordFile {
+    fn new() -> Self {
+        let file = Self(TempDir::new().expect("a folder"));
+        file.write("secret-0");
+        file
+    }
+
+    fn path(&self) -> PathBuf {
+        self.0.path().join("password")
+    }
+
+    fn write(&self, password: &str) {
+        let next = self.0.path().join("next");
+        fs::write(&next, format!("{password}\n")).expect("a file");
+        fs::rename(next, self.path()).expect("a file");
+    }
+
+    fn config(&self, at: Endpoint) -> Config {
+        let (password_file, connect) = (Some(self.path()), Some(HANG_TIMEOUT));
+        Config { endpoint: Some(at), password_file, connect, ..Config::default() }
+    }
+
+    fn client(&self, driver: &dyn Driver, at: Endpoint) -> Result<Box<dyn TestClient>, Error> {
+        driver.client(&TestServer::memory(), &self.config(at))
+    }
+}
+
+fn change_user(servers: &[Server], rule: &str) {
+    for server in servers {
+        redis::cmd("ACL").arg(&["SETUSER", "app", rule]).exec(&mut server.cli()).expect("ACL");
+    }
+}
+
+fn cut(servers: &[Server]) {
+    for server in servers {
+        redis::cmd("CLIENT").arg(&["KILL", "USER", "app"]).exec(&mut server.cli()).expect("KILL");
+    }
+}
+
+fn outlast_rotations(driver: &dyn Driver, servers: &[Server], at: Endpoint) {
+    let (file, has_elections) = (PasswordFile::new(), !matches!(at, Endpoint::Quorum(_)));
+    let client = file.client(driver, at).expect("a client");
+    let ttl = Duration::from_millis(scaled_ms(3_000));
+    let guard = take(&*client, &LockOptions { ttl, ..LockOptions::new("k").wait(10_000) });
+    let election = ElectionOptions { ttl, ..ElectionOptions::new("leader") };
+    let term = has_elections.then(|| client.campaign(&election).expect("a term"));
+    for round in 1..=10 {
+        change_user(servers, &format!(">secret-{round}"));
+        file.write(&format!("secret-{round}"));
+        change_user(servers, &format!("<secret-{}", round - 1));
+        cut(servers);
+        drop(take(&*client, &LockOptions::new(format!("other-{round}")).wait(10_000)));
+        // A renewal at once, on a connection that must be opened again.
+        _ = guard.extend(ttl);
+    }
+    let lease = term.as_ref().map_or_else(|| guard.lease(), |term| term.term().lease());
+    await_renewal(lease);
+    await_renewal(guard.lease());
+}
+
+fn lease_and_term_outlast_rotations_on_one_server(driver: &dyn Driver) {
+    let servers = [with_user().start().expect("a server")];
+    outlast_rotations(driver, &servers, Endpoint::Url(url(&servers[0])));
+}
+
+fn lease_and_term_outlast_rotations_in_a_cluster(driver: &dyn Driver) {
+    let cluster = cluster_of(with_user);
+    let seeds = cluster.nodes().iter().map(url).collect();
+    outlast_rotations(driver, cluster.nodes(), Endpoint::Cluster(seeds));
+}
+
+fn lease_and_term_outlast_rotations_under_sentinels(driver: &dyn Driver) {
+    let sentinels = Sentinels::start(with_user, 1).expect("sentinels");
+    let at = Endpoint::Sentinel(format!("redis://app@{}", sentinels.name()), sentinels.urls());
+    outlast_rotations(driver, sentinels.servers(), at);
+}
+
+fn lease_outlasts_rotations_on_a_quorum(driver: &dyn Driver) {
+    let servers = [(); 3].map(|()| with_user().start().expect("a server"));
+    outlast_rotations(driver, &servers, Endpoint::Quorum(servers.iter().map(url).collect()));
+}
+
+fn failed_callback_costs_no_lease(driver: &dyn Driver) {
+    let (servers, file) = ([with_user().start().expect("a server")], PasswordFile::new());
+    let client = file.client(driver, Endpoint::Url(url(&servers[0]))).expect("a client");
+    fs::remove_file(file.path()).expect("the file");
+    // No new connection can log in, and renewals have none yet.
+    change_user(&servers, "resetpass");
+    let guard = take(&*client, &LockOptions::new("k").ttl(scaled_ms(3_000)));
+    await_renewal(guard.lease());
+    // The last password is good for new connections too.
+    change_user(&servers, ">secret-0");
+    cut(&servers);
+    await_renewal(guard.lease());
+}
+
+fn errors_name_the_callback_and_show_no_password(driver: &dyn Driver) {
+    let (server, file) = (with_user().start().expect("a server"), PasswordFile::new());
+    let check = |expected: &str| {
+        let error = file.client(driver, Endpoint::Url(url(&server))).err().expect("no client");
+        let text = error.to_string();
+        assert!(text.contains(expected) && !text.contains("secret"), "{text}");
+        assert_eq!(kind(Err::<(), _>(error)), BackendErrorKind::Auth);
+    };
+    file.write("secret-1");
+    check("rejected the user name or the password that the callback returned");
+    fs::remove_file(file.path()).expect("the file");
+    check("the callback `credentials` failed: No such file");
+}
