@@ -46,6 +46,16 @@ pub(crate) struct TargetArguments {
     )]
     pub(crate) quorum: bool,
 
+    /// A file with the password, in place of the URL's. It is read again for each connection, as the certificates are.
+    #[arg(
+        long,
+        global = true,
+        env = "TAIRLOCK_PASSWORD_FILE",
+        hide_env_values = true,
+        value_name = "FILE"
+    )]
+    pub(crate) password_file: Option<PathBuf>,
+
     /// The certificate of the authority that signed the server's certificate, as PEM.
     #[arg(long, global = true, env = "TAIRLOCK_CA", hide_env_values = true, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
@@ -104,11 +114,12 @@ fn without_empty_variable(argument: Arg) -> Arg {
 }
 
 /// The environment variables that a command under a lock does not receive.
-pub(crate) const VARIABLES: [&str; 9] = [
+pub(crate) const VARIABLES: [&str; 10] = [
     "TAIRLOCK_URL",
     "TAIRLOCK_CLUSTER",
     "TAIRLOCK_SENTINEL",
     "TAIRLOCK_QUORUM",
+    "TAIRLOCK_PASSWORD_FILE",
     "TAIRLOCK_CA",
     "TAIRLOCK_CERT",
     "TAIRLOCK_CERT_KEY",

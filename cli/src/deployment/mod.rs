@@ -1,11 +1,11 @@
 //! The servers that the arguments name: a client of their locks, and plain connections to each of them.
 
 mod nodes;
+mod secrets;
 
-use std::{fs, path::Path, sync::Once};
+use std::sync::Once;
 
-use anyhow::{Context as _, bail};
-use redis::{ClientTlsConfig, ConnectionAddr, TlsCertificates};
+use anyhow::bail;
 use tairlock::{Client, ClientBuilder};
 use tairlock_core::{
     client::url_options::UrlOptions,
@@ -17,6 +17,7 @@ use crate::{
     output::{report, shown},
 };
 pub(crate) use nodes::NodeConnection;
+use secrets::Secrets;
 
 /// The servers, by the way in which they work together.
 pub(crate) enum Deployment {
@@ -34,8 +35,11 @@ impl Deployment {
     /// Parses the arguments. Nothing is sent.
     pub(crate) fn new(arguments: &TargetArguments) -> anyhow::Result<Self> {
         choose_cryptography();
-        let certificates = Certificates::read(arguments)?;
+        let secrets = Secrets::new(arguments);
         let mut options = UrlOptions::default();
+        if arguments.password_file.is_some() {
+            options.expect_password();
+        }
         let clients =
             open_all(arguments.url.iter().flat_map(|list| split_urls(list)), &mut options)?;
         if clients.is_empty() {
@@ -44,14 +48,13 @@ impl Deployment {
         let primary = arguments.sentinel.as_ref().map(|name| sentinel_master(name, &mut options));
         let primary = primary.transpose()?;
         warn_once(options.check(arguments.prefix.as_bytes())?, &arguments.prefix);
-        // Sentinels without TLS may watch a primary with it.
-        let apply = |client| match primary.is_some() && !has_tls(&client) {
-            true => Ok(client),
-            false => certificates.apply(client),
+        let apply = |client| match primary {
+            Some(_) => secrets.apply_to_sentinel(client),
+            None => secrets.apply(client),
         };
         let mut clients = clients.into_iter().map(apply).collect::<anyhow::Result<Vec<_>>>()?;
         if let Some(primary) = primary {
-            return Ok(Self::Sentinel(certificates.apply(primary)?, clients));
+            return Ok(Self::Sentinel(secrets.apply(primary)?, clients));
         }
         match (arguments.cluster, arguments.quorum, clients.len()) {
             (true, ..) => Ok(Self::Cluster(clients)),
@@ -88,10 +91,6 @@ fn warn_once(ignored: Option<String>, prefix: &str) {
             ));
         }
     });
-}
-
-fn has_tls(client: &redis::Client) -> bool {
-    matches!(client.get_connection_info().addr(), ConnectionAddr::TcpTls { .. })
 }
 
 /// Connects to the servers that the arguments name.
@@ -143,47 +142,9 @@ pub(crate) async fn connect_for_diagnosis(
 }
 
 fn builder(arguments: &TargetArguments) -> ClientBuilder {
-    Client::builder()
+    Secrets::new(arguments)
+        .renew_in(Client::builder())
         .prefix(&arguments.prefix)
         .connect_timeout(arguments.timeout)
         .response_timeout(arguments.timeout)
-}
-
-/// The certificates for TLS, if there are any.
-struct Certificates(Option<TlsCertificates>);
-
-impl Certificates {
-    fn read(arguments: &TargetArguments) -> anyhow::Result<Self> {
-        let read = |file: &Path| {
-            fs::read(file)
-                .with_context(|| format!("cannot read the certificate {}", file.display()))
-        };
-        let root_cert = arguments.ca.as_deref().map(read).transpose()?;
-        let client_tls = match (&arguments.cert, &arguments.cert_key) {
-            (Some(cert), Some(key)) => {
-                Some(ClientTlsConfig { client_cert: read(cert)?, client_key: read(key)? })
-            }
-            _ => None,
-        };
-        let is_set = root_cert.is_some() || client_tls.is_some();
-        Ok(Self(is_set.then_some(TlsCertificates { client_tls, root_cert })))
-    }
-
-    fn apply(&self, client: redis::Client) -> anyhow::Result<redis::Client> {
-        let Some(certificates) = &self.0 else { return Ok(client) };
-        if !has_tls(&client) {
-            bail!("certificates need TLS; write rediss:// in place of redis://");
-        }
-        let address = client.get_connection_info().addr();
-        if certificates.root_cert.is_some()
-            && matches!(address, ConnectionAddr::TcpTls { insecure: true, .. })
-        {
-            bail!(
-                "`#insecure` checks no certificate, so --ca would have no effect; remove one of them"
-            );
-        }
-        // The error of redis-rs is about the certificates, and names neither user nor password.
-        redis::Client::build_with_tls(client.get_connection_info().clone(), certificates.clone())
-            .context("the certificates cannot be used")
-    }
 }

@@ -8,4 +8,5 @@ mod fixtures;
 mod formats;
 mod input;
 mod run;
+mod secrets;
 mod terminal;

@@ -11,9 +11,17 @@ pub struct UrlOptions {
     pub(crate) prefixes: Vec<(String, String)>,
     /// A description of each other part, without any value.
     pub(crate) ignored: Vec<String>,
+    /// Whether a URL has a user name without a password.
+    pub(crate) has_lone_user: bool,
+    expects_password: bool,
 }
 
 impl UrlOptions {
+    /// Notes that the password has another source than the URL, so that a user name alone has an effect.
+    pub const fn expect_password(&mut self) {
+        self.expects_password = true;
+    }
+
     /// Checks the options against the client's `prefix`, and returns the warning about those that are ignored.
     ///
     /// # Errors
@@ -27,6 +35,9 @@ impl UrlOptions {
                  the keys that programs with this address use, or pass its value to `prefix` (`--prefix`) to move to \
                  keys with that prefix"
             )));
+        }
+        if self.has_lone_user && !self.expects_password {
+            self.ignored.push("a user name without a password (write `:password@`)".to_owned());
         }
         self.ignored.sort_unstable();
         self.ignored.dedup();

@@ -107,7 +107,7 @@ fn parse(text: &str, options: &mut UrlOptions) -> Result<ConnectionInfo, String>
     if is_unix && (url.password().is_some() || !url.username().is_empty()) {
         options.ignored.push("the text before `@` (write `?user=…&pass=…`)".to_owned());
     } else if url.password().is_none() && !url.username().is_empty() {
-        options.ignored.push("a user name without a password (write `:password@`)".to_owned());
+        options.has_lone_user = true;
     }
     let info = url.into_connection_info().map_err(|error| explain(&error, form))?;
     let db = info.redis_settings().db();

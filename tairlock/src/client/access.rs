@@ -29,6 +29,7 @@ impl ClientBuilder {
         mut self,
         callback: impl Fn(&str) -> Result<Credentials, E> + Send + Sync + 'static,
     ) -> Self {
+        self.config.urls.expect_password();
         self.access.set_credentials(callback);
         self
     }
