@@ -27,6 +27,7 @@ mod process;
 pub mod proto;
 #[cfg(feature = "redis")]
 pub mod redis;
+pub mod several;
 pub mod sync;
 pub mod telemetry;
 #[cfg(feature = "test-util")]

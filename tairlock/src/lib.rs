@@ -151,6 +151,7 @@ pub use tairlock_core::{
     key::builder::KeyBuilder,
     lease::detached::DetachedLease,
     once::OnceAttempt,
+    several::ValueSet,
 };
 #[cfg(feature = "macros")]
 pub use tairlock_macros::{distributed_lock, optimistic_retry, run_once};
@@ -171,5 +172,9 @@ pub use self::{
         semaphore::Semaphore,
     },
     once::Once,
-    value::{Versioned, fenced::Fenced},
+    value::{
+        Versioned,
+        fenced::Fenced,
+        several::{OptionalValue, Values},
+    },
 };

@@ -110,6 +110,10 @@ impl<'a> Exchange<'a> {
             Op::Value(ValueOp { key, action }) => {
                 (OpKind::Value, key, OpArgs::Value(action.clone()))
             }
+            Op::Transaction(transaction) => {
+                let key = &transaction.parts[0].key;
+                (OpKind::Value, key, OpArgs::Transaction(transaction.clone()))
+            }
             Op::WaitReplicas { key, confirm } => {
                 (OpKind::of_confirm(*confirm), key, OpArgs::Confirm(*confirm))
             }

@@ -257,7 +257,7 @@ fn unexpected(reply: Reply) -> Decoded {
 }
 
 /// Decodes any other reply to a script. A server without scripts still has its TairStrings, so that causes no fall-back.
-fn unexpected_of_script(reply: Reply) -> Decoded {
+pub(super) fn unexpected_of_script(reply: Reply) -> Decoded {
     match unexpected(reply) {
         Decoded::Unsupported(error) if !error.to_string().contains("command called from") => {
             Decoded::Error(error)

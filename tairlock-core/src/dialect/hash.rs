@@ -146,12 +146,17 @@ fn written(command: Command, new: &NewValue) -> Command {
     command.arg(&new.value).arg(new.write_id.0)
 }
 
-/// Appends the bytes that `action` expects, if any, as `value_base.lua` compares them. A long value is not sent twice.
+/// Appends the bytes that `action` expects, if any.
 pub(super) fn base(command: Command, action: &ValueAction) -> Command {
-    match action.base() {
-        None => command,
-        Some(bytes) if bytes.len() < DIGEST_DIGITS => command.arg(bytes),
-        Some(bytes) => command.arg(sha1_smol::Sha1::from(bytes).digest().to_string().as_str()),
+    action.base().into_iter().fold(command, base_bytes)
+}
+
+/// Appends expected `bytes` as `value_base.lua` compares them. A long value is not sent twice.
+pub(super) fn base_bytes(command: Command, bytes: &[u8]) -> Command {
+    if bytes.len() < DIGEST_DIGITS {
+        command.arg(bytes)
+    } else {
+        command.arg(sha1_smol::Sha1::from(bytes).digest().to_string().as_str())
     }
 }
 

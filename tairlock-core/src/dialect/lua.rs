@@ -23,6 +23,10 @@ impl LuaScript {
         Self { source, digest: LazyLock::new(digest) }
     }
 
+    pub(super) const fn source(&self) -> &'static str {
+        self.source
+    }
+
     /// Returns the command that runs the script on `keys`. The caller appends the arguments.
     pub(super) fn command(&'static self, form: Form, keys: &[&Key]) -> Command {
         keys.iter().fold(self.without_keys(form, keys.len()), |command, &key| command.arg(key))

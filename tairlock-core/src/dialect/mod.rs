@@ -30,6 +30,7 @@ mod sentinel;
 mod server_id;
 mod tair;
 mod tracking;
+mod transaction;
 mod wait;
 
 use std::fmt::Debug;
@@ -70,7 +71,7 @@ pub static ENCODINGS: [&[&dyn Encoding]; OpKind::COUNT] = [
     &[&tracking::Pttl],
     // All actions on a versioned value share an encoding, because each encoding stores another form. A value that one
     // encoding wrote is unreadable for the other one.
-    &[&exstring::ExString, &hash::HASH],
+    &[&transaction::TAIR_STRINGS, &transaction::HASHES],
     &[&fenced::HASH],
     &[&wait::Wait],
     &[&wait::WaitAof],

@@ -3,7 +3,7 @@
 use crate::{
     Confirm, Key, Token, Ttl,
     op::{Claim, QueueEntry, WaiterId},
-    value::{FencedAction, ValueAction},
+    value::{FencedAction, Transaction, ValueAction},
 };
 
 /// The key and the arguments of an operation on one key.
@@ -34,6 +34,8 @@ pub enum OpArgs {
     Decline(WaiterId),
     /// An action on a versioned value.
     Value(ValueAction),
+    /// A read or a commit of several versioned values.
+    Transaction(Transaction),
     /// An action on a fenced value.
     Fenced(FencedAction),
     /// A wait for replicas.
@@ -86,6 +88,13 @@ impl OpParams {
     pub(super) fn action(&self) -> &ValueAction {
         match &self.args {
             OpArgs::Value(action) => action,
+            _ => unreachable!("{OTHER_KIND}"),
+        }
+    }
+
+    pub(super) fn transaction(&self) -> &Transaction {
+        match &self.args {
+            OpArgs::Transaction(transaction) => transaction,
             _ => unreachable!("{OTHER_KIND}"),
         }
     }

@@ -17,11 +17,11 @@ use crate::{
     Error, Operation,
     proto::{
         CacheEntry, Commit, CommitProgress, CommitScope, Update, UpdateOptions, UpdatePoll,
-        UpdateStep, ValueAccess, ValueOutcome,
+        UpdateStep, ValueAccess, ValueOutcome, value::transaction::TransactionOutcome,
     },
     telemetry::UpdateTelemetry,
     time::{Sleep, Timestamp},
-    value::{Change, ValueOp, ValueRequest},
+    value::{Change, Transaction, ValueOp, ValueRequest},
 };
 
 /// Executes `op` on the value of `request`.
@@ -37,6 +37,14 @@ pub async fn access(
     let (timeout, seed, now) =
         (client.state.timeouts.response, client.state.next_seed(), client.state.clock.now());
     Ok(client.run(ValueAccess::new(op, timeout, now + request.timeout, seed, now)).await)
+}
+
+/// Runs the `access` of a transaction.
+pub async fn transact(client: &ClientCore, access: ValueAccess<Transaction>) -> TransactionOutcome {
+    match client.io.check_executor() {
+        Ok(()) => client.run(access).await,
+        Err(error) => TransactionOutcome::Failed(error),
+    }
 }
 
 fn check_executor(client: &ClientCore, request: &ValueRequest) -> Result<(), Error> {

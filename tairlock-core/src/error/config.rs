@@ -173,10 +173,10 @@ pub enum ConfigError {
     /// The number of attempts is zero; an update has at least one.
     #[error("`max_attempts` is 0; pass at least 1")]
     ZeroAttempts,
-    /// The set of locks is empty; it has at least one key.
-    #[error("no key was given; pass at least one, or skip the lock if there is nothing to lock")]
+    /// The set of locks or of values is empty; it has at least one key.
+    #[error("no key was given; pass at least one, or skip the call if there is none")]
     NoKeys,
-    /// There are more locks in one call, connections in a pool, servers in a quorum or bytes in a prefix than the limit.
+    /// There are more locks or values in one call, connections in a pool, servers in a quorum or bytes in a prefix than the limit.
     #[error("too many {what}; pass at most {max}")]
     #[non_exhaustive]
     OverLimit {
@@ -201,6 +201,40 @@ pub enum ConfigError {
     OtherClient {
         /// The key.
         key: String,
+    },
+    /// Several values of one update have the same key, or one has that of the guard.
+    #[error(
+        "key `{key}` was given twice in one update; pass each value once, as by refusing a transfer to the same account, and \
+         give a guard's lock a key of its own"
+    )]
+    #[non_exhaustive]
+    DuplicateValue {
+        /// The key.
+        key: String,
+    },
+    /// The values of one update belong to different clients.
+    #[error("value `{key}` is of another client than the first value; pass values of one client")]
+    #[non_exhaustive]
+    ValueOfOtherClient {
+        /// The key.
+        key: String,
+    },
+    /// The body of an update has changed the length of its list of copies. Nothing was written.
+    #[error(
+        "the body has changed the length of its list of values; leave one copy for each, and remove a value by `optional`"
+    )]
+    ListResized,
+    /// The lease does not show on one server that its holder is the only one.
+    #[error(
+        "lock `{key}` cannot guard a write, because it is held {held}; pass the lease of a plain lock or of a writer, on the \
+         server of the values"
+    )]
+    #[non_exhaustive]
+    UnfitGuard {
+        /// The lock's key.
+        key: String,
+        /// The way in which the lock is held.
+        held: &'static str,
     },
     /// The timeout is zero, and no command could finish in time.
     #[error("`{what}_timeout` is zero; pass a longer one")]

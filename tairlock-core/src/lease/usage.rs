@@ -1,13 +1,17 @@
 //! [`Usage`]: the record of what was done with a lease, which outlives its entry in the lease manager.
 
 use super::Lease;
-use crate::{Confirm, LeaseState, LossReason, Permits, Ttl, time::Timestamp};
+use crate::{
+    ConfigError, Confirm, Error, LeaseState, LossReason, Permits, Ttl, time::Timestamp,
+    value::Guard,
+};
 
 #[derive(Default)]
 pub(super) struct Usage {
     is_transferred: bool,
     is_closed: bool,
     is_outcome_unknown: bool,
+    is_of_quorum: bool,
     confirm: Option<Confirm>,
     pub(super) is_downgraded: bool,
     /// Whether a release wakes the watchers of the lease. Usually the only one has released it, and needs no wake-up.
@@ -46,6 +50,30 @@ impl Lease {
         match self.state() {
             LeaseState::Released if !self.lock().usage.is_closed => None,
             state => state.loss_after(None),
+        }
+    }
+
+    /// Records that the lease rests on a majority of servers, so that a token on one of them proves nothing.
+    #[doc(hidden)]
+    pub fn mark_of_quorum(&self) {
+        self.lock().usage.is_of_quorum = true;
+    }
+
+    /// Returns the condition of a write that needs this lease.
+    ///
+    /// # Errors
+    /// [`ConfigError::UnfitGuard`]. [`Error::Lost`] if the lease has ended: the server may keep its token, as for `min_hold`.
+    pub(crate) fn guard_writes(&self) -> Result<Guard, Error> {
+        let key = self.key().clone();
+        let unfit = |held| Err(ConfigError::UnfitGuard { key: key.to_string(), held }.into());
+        match self.permits() {
+            _ if self.lock().usage.is_of_quorum => return unfit("on a quorum"),
+            Some(permits) if permits != Permits::WRITE => return unfit("beside other holders"),
+            _ => {}
+        }
+        match self.state().loss_after(None) {
+            Some(reason) => Err(Error::Lost { key, reason }),
+            None => Ok(Guard { key, token: self.token().clone() }),
         }
     }
 

@@ -9,7 +9,8 @@ use std::{
     cell::RefCell,
     collections::BTreeSet,
     marker::PhantomData,
-    sync::{Mutex, PoisonError},
+    slice,
+    sync::{Arc, Mutex, PoisonError},
 };
 
 use crate::{Error, Key, telemetry::log_nested_write};
@@ -21,13 +22,29 @@ thread_local! {
 /// One run of the body of an update, or of a function that is repeated on a conflict.
 #[derive(Clone, Debug)]
 pub struct Body {
-    /// The client and the key of the update; `None` if the body reads and writes by itself.
-    update: Option<(usize, Key)>,
+    /// The client and the keys of the update; `None` if the body reads and writes by itself.
+    update: Option<(usize, Keys)>,
     may_run_again: bool,
     /// Whether this run has committed a write.
     has_written: bool,
     /// The name of the body's type, which contains the path of its function.
     place: &'static str,
+}
+
+/// The keys of an update. Most have one, which needs no allocation.
+#[derive(Clone, Debug)]
+enum Keys {
+    One(Key),
+    Several(Arc<[Key]>),
+}
+
+impl Keys {
+    fn as_slice(&self) -> &[Key] {
+        match self {
+            Self::One(key) => slice::from_ref(key),
+            Self::Several(keys) => keys,
+        }
+    }
 }
 
 /// A write of a value that has ended.
@@ -47,14 +64,28 @@ impl Body {
     /// # Errors
     /// [`Error::WouldDeadlock`] inside of the body of such an update.
     pub fn of_update(client: usize, key: &Key, max_attempts: u32) -> Result<Self, Error> {
-        let update = Some((client, key.clone()));
-        let is_nested =
-            RUNNING.try_with(|running| running.borrow().iter().any(|body| body.update == update));
+        Self::of_keys(client, Keys::One(key.clone()), max_attempts)
+    }
+
+    /// As [`Body::of_update`], of several values.
+    pub(crate) fn of_several(
+        client: usize,
+        keys: Arc<[Key]>,
+        attempts: u32,
+    ) -> Result<Self, Error> {
+        Self::of_keys(client, Keys::Several(keys), attempts)
+    }
+
+    fn of_keys(client: usize, keys: Keys, max_attempts: u32) -> Result<Self, Error> {
+        let shared_key = |body: &Self| {
+            let (_, outer) = body.update.as_ref().filter(|(of, _)| *of == client)?;
+            keys.as_slice().iter().find(|key| outer.as_slice().contains(key)).cloned()
+        };
         // A thread that ends has no thread-locals left. A nested update then fails after its last attempt.
-        if is_nested.unwrap_or(false) {
-            return Err(Error::WouldDeadlock { key: key.clone() });
+        if let Ok(Some(key)) = RUNNING.try_with(|all| all.borrow().iter().find_map(shared_key)) {
+            return Err(Error::WouldDeadlock { key });
         }
-        Ok(Self { update, ..Self::without_value(max_attempts) })
+        Ok(Self { update: Some((client, keys)), ..Self::without_value(max_attempts) })
     }
 
     /// Begins a run of a body that reads and writes by itself.

@@ -21,6 +21,7 @@ mod shared;
 #[cfg(test)]
 mod tests;
 mod tracking;
+mod transaction;
 mod values;
 
 use channels::Channels;
@@ -177,6 +178,7 @@ impl Store {
             }),
             Op::Resize { key, permits } => self.resize(key, *permits, now),
             Op::Value(op) => self.apply_value(op, now),
+            Op::Transaction(transaction) => self.transact(transaction, now),
             Op::Claim(key, claim) => self.claim(key, *claim, now),
             Op::Fenced(key, action) => self.apply_fenced(key, action, now),
             // The store has no replicas.

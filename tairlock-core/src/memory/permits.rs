@@ -25,6 +25,11 @@ pub(super) struct Holders {
 }
 
 impl Holders {
+    /// Returns the permits of `token`, unless its lease has ended.
+    pub(super) fn permits_of(&self, token: &Token, now: Timestamp) -> Option<u32> {
+        self.leases.get(token).filter(|(_, end)| now < *end).map(|(count, _)| *count)
+    }
+
     fn used(&self) -> u64 {
         self.leases.values().map(|(count, _)| u64::from(*count)).sum()
     }

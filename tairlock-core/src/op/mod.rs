@@ -19,7 +19,7 @@ pub use response::{KeyState, PermitHolder, PermitHolders, Response};
 
 use crate::{
     Confirm, FenceRetention, Key, Lease, Token, Ttl,
-    value::{FencedAction, ValueAction, ValueOp},
+    value::{FencedAction, Transaction, ValueAction, ValueOp},
 };
 
 /// The time by which servers exceed the timeout of an acknowledgement by replicas (measured: up to 100 ms).
@@ -122,6 +122,8 @@ pub enum Op {
     },
     /// Accesses a versioned value.
     Value(ValueOp),
+    /// Reads several versioned values, or commits changes of them.
+    Transaction(Transaction),
     /// Claims a slice of time for writes of a versioned value, at the key of its claims. The response is
     /// [`Response::SliceIn`], or [`Response::Busy`] if the slice would end too late or the key has no TTL.
     Claim(Key, Claim),
@@ -188,6 +190,7 @@ impl Op {
     pub(crate) const fn is_repeatable(&self) -> bool {
         match self {
             Self::ForceRelease(_) | Self::Fenced(_, FencedAction::Set(_)) => false,
+            Self::Transaction(transaction) => transaction.is_repeatable,
             Self::Value(ValueOp { action, .. }) => {
                 !matches!(action, ValueAction::Create { .. } | ValueAction::Overwrite { .. })
             }
@@ -218,6 +221,10 @@ impl Op {
             | Self::Fenced(key, _)
             | Self::WaitReplicas { key, .. } => Some(key),
             Self::Confirmed(confirmed) => confirmed.op.key(),
+            Self::Transaction(transaction) => match transaction.parts.as_slice() {
+                [first, ..] => Some(&first.key),
+                [] => None,
+            },
             Self::AcquireBatch(_)
             | Self::RenewBatch(_)
             | Self::ReleaseBatch(_)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    BackendError, BackendErrorKind, LockKind, Token,
+    BackendError, BackendErrorKind, LockKind, LossReason, Token,
     value::{FencedValue, StoredValue},
 };
 
@@ -98,6 +98,15 @@ pub enum Response {
     Current(StoredValue),
     /// Write of a value: done, with this version.
     Written(u64),
+    /// [`Op::Transaction`](super::Op::Transaction): nothing was written.
+    Values {
+        /// The stored values, in order.
+        found: Vec<Option<StoredValue>>,
+        /// The reason why the guard does not have its lock; `None` if it has it, or if there is no guard.
+        loss: Option<LossReason>,
+    },
+    /// [`Op::Transaction`](super::Op::Transaction): all changes were written.
+    Committed,
     /// Read of a fenced value: the stored value.
     Fenced(FencedValue),
     /// Write of a fenced value: done.

@@ -135,7 +135,7 @@ pub fn log_outage(key: &Key, fault: &dyn fmt::Display) {
 pub(crate) fn log_nested_write(function: &str, key: &Key) {
     tracing::warn!(
         target: "tairlock", function, %key,
-        "a write inside a body that may run again: each run commits it anew; write after the body, or keep both in one value"
+        "a write inside a body that may run again: each run commits it anew; write after the body, or update both values together"
     );
 }
 

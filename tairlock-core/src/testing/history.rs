@@ -64,6 +64,13 @@ pub(super) fn commands(op: &Op) -> Vec<Command> {
         Op::AcquireBatch(ops) | Op::ReleaseBatch(ops) => {
             return ops.iter().flat_map(commands).collect();
         }
+        Op::Transaction(transaction) => {
+            // A commit is a write of every value that it compares.
+            let operation =
+                if transaction.is_commit() { Operation::Write } else { Operation::Read };
+            let parts = transaction.parts.iter();
+            return parts.map(|part| Command { operation, key: part.key.clone() }).collect();
+        }
         Op::Confirmed(confirmed) => return commands(&confirmed.op),
         Op::InspectBatch(_)
         | Op::InspectLeader(_)
@@ -102,7 +109,10 @@ impl Outcome {
             Ok(Response::KeyMissing) => Self::Missing,
             Ok(Response::HeldByOther) => Self::HeldByOther,
             Ok(Response::StaleFence(_)) => Self::Conflict,
-            Ok(Response::Current(_)) if operation != Operation::Read => Self::Conflict,
+            Ok(Response::Values { loss: Some(_), .. }) => Self::HeldByOther,
+            Ok(Response::Current(_) | Response::Values { .. }) if operation != Operation::Read => {
+                Self::Conflict
+            }
             Ok(_) => Self::Done,
         }
     }

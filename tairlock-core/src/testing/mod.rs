@@ -148,15 +148,20 @@ impl TestServer {
 /// Returns the same write by another machine.
 fn by_another(op: &Op) -> Op {
     let mut op = op.clone();
-    if let Op::Value(ValueOp {
-        action:
-            ValueAction::Swap { new, .. }
-            | ValueAction::Create { new, .. }
-            | ValueAction::Overwrite { new, .. },
-        ..
-    }) = &mut op
-    {
-        new.write_id = WriteId(!new.write_id.0);
+    let actions = match &mut op {
+        Op::Value(ValueOp { action, .. }) => vec![action],
+        Op::Transaction(transaction) => {
+            transaction.parts.iter_mut().map(|part| &mut part.action).collect()
+        }
+        _ => Vec::new(),
+    };
+    for action in actions {
+        if let ValueAction::Swap { new, .. }
+        | ValueAction::Create { new, .. }
+        | ValueAction::Overwrite { new, .. } = action
+        {
+            new.write_id = WriteId(!new.write_id.0);
+        }
     }
     op
 }

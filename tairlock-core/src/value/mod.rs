@@ -9,6 +9,7 @@ mod json;
 mod options;
 #[cfg(test)]
 mod tests;
+mod transaction;
 mod working_copy;
 
 use std::{fmt, sync::Arc, time::Duration};
@@ -16,6 +17,7 @@ use std::{fmt, sync::Arc, time::Duration};
 pub use codec::{Codec, DefaultCodec};
 pub use fenced::{FencedAction, FencedSnapshot, FencedValue};
 pub use options::{DEFAULT_ATTEMPTS, DEFAULT_TIMEOUT, ValueRequest};
+pub use transaction::{Guard, MAX_VALUES, Part, Transaction};
 pub use working_copy::{Change, WorkingCopy};
 
 use crate::{

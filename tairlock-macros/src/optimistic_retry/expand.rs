@@ -13,15 +13,17 @@ use super::{
 use crate::syntax::{
     body::{reject_future, return_type_hint, with_arguments},
     key_expression::key_expression,
+    key_template::Key,
 };
 
 impl ToTokens for Model {
     fn to_tokens(&self, tokens: &mut TokenStream) {
         let krate = &self.krate;
         let private = quote_spanned!(Span::mixed_site()=> #krate::__private);
-        let content = match &self.value {
-            Some(value) => self.update_loop(&private, value),
-            None => self.retry_loop(&private),
+        let content = if self.values.is_empty() {
+            self.retry_loop(&private)
+        } else {
+            self.update_loop(&private)
         };
         let body = match &self.target {
             Target::NestedAsync(nested) => nested.with_block(content),
@@ -36,21 +38,23 @@ impl ToTokens for Model {
 }
 
 impl Model {
-    /// Returns the loop around a body that changes a value, and the statements in front of it.
-    fn update_loop(&self, private: &TokenStream, value: &ValueParam) -> TokenStream {
+    /// Returns the loop around a body that changes values, and the statements in front of it.
+    fn update_loop(&self, private: &TokenStream) -> TokenStream {
         let span = Span::mixed_site();
         let (policy, self_binding) = (self.policy(private), self.body.once());
-        let (versioned, attempt) = (self.versioned(private, value), self.attempt(private));
+        let (versioned, attempt) = (self.values_expression(private), self.attempt(private));
         let end = self.await_suffix();
-        let method = |required, optional| {
-            Ident::new(if value.is_optional { optional } else { required }, span)
-        };
+        let begin =
+            Ident::new(if self.is_transaction() { "several_loop" } else { "update_loop" }, span);
+        let is_optional = !self.is_transaction() && self.values[0].is_optional;
+        let method =
+            |required, optional| Ident::new(if is_optional { optional } else { required }, span);
         let next_copy = method("next_copy", "next_copy_option");
         let commit = method("commit", "commit_option");
         quote_spanned! {span=>
             let versioned = #versioned;
             let policy = #policy;
-            let mut update_loop = #private::update_loop(&versioned);
+            let mut update_loop = #private::#begin(&versioned);
             #self_binding
             loop {
                 let mut copy = match update_loop.#next_copy() #end {
@@ -111,6 +115,11 @@ impl Model {
         }
     }
 
+    /// Whether the values are a tuple in `Values`, and not one `Versioned`.
+    fn is_transaction(&self) -> bool {
+        self.options.keys.is_some() || self.options.guard.is_some()
+    }
+
     fn is_async(&self) -> bool {
         !matches!(self.target, Target::Blocking)
     }
@@ -125,22 +134,26 @@ impl Model {
         let (rebound, self_binding) =
             (self.args.rebound(private), self.body.per_attempt(self.has_exclusive_self));
         let body = with_arguments(&self.args.arguments, &self.body.block);
-        let copy = quote_spanned!(span=> &mut copy);
-        let value = self.value.as_ref().map(|value| value.bind(&copy));
+        let bind = |(index, value): (usize, &ValueParam)| {
+            let index = syn::Index::from(index);
+            let field = self.is_transaction().then(|| quote_spanned!(span=> .#index));
+            value.bind(&quote_spanned!(span=> &mut copy #field))
+        };
+        let value: TokenStream = self.values.iter().enumerate().map(bind).collect();
         let run = if self.is_async() {
             let hint = return_type_hint(&self.krate, &self.output);
             let owned_self = self.owned_self.as_ref();
             let owned_self = owned_self.map(|this| quote_spanned!(span=> _ = &mut #this;));
             // Not `move`, because the next attempt needs everything behind `self` again.
             let body = quote_spanned!(span=> async { #hint #owned_self #value #body });
-            match &self.value {
+            match self.values.first() {
                 Some(_) => quote_spanned!(span=> update_loop.compute(#body).await),
                 None => quote_spanned!(span=> retry_loop.compute(#body).await),
             }
         } else {
             let ty = &self.output.ty;
             let body = quote_spanned!(span=> || -> #ty { #value #body });
-            match &self.value {
+            match self.values.first() {
                 Some(_) => quote_spanned!(span=> update_loop.compute(#body)),
                 None => quote_spanned!(span=> retry_loop.compute(#body)),
             }
@@ -156,7 +169,7 @@ impl Model {
         let output = &self.output;
         let ty = if output.nameable { output.ty.clone() } else { quote_spanned!(span=> _) };
         let at_type = output.span.resolved_at(span);
-        let plain = if self.value.is_some() { "update" } else { "repeat" };
+        let plain = if self.values.is_empty() { "repeat" } else { "update" };
         match &self.options.or_else {
             Some(provided) => {
                 let function = Ident::new(&format!("{plain}_or_else"), at_type);
@@ -170,13 +183,31 @@ impl Model {
         }
     }
 
-    /// Returns the expression of the `Versioned` that the options describe.
-    fn versioned(&self, private: &TokenStream, value: &ValueParam) -> TokenStream {
+    /// Returns the expression of the `Versioned` or the `Values` that the options describe.
+    fn values_expression(&self, private: &TokenStream) -> TokenStream {
+        let span = Span::mixed_site();
+        let each = self.options.all_keys().zip(&self.values).map(|(key, value)| {
+            let versioned = self.versioned(private, key, value);
+            let is_optional = self.is_transaction() && value.is_optional;
+            let optional = is_optional.then(|| quote_spanned!(span=> .optional()));
+            quote_spanned!(span=> #versioned #optional)
+        });
+        if !self.is_transaction() {
+            return each.collect();
+        }
+        let guard = self.options.guard.as_ref().map(|provided| {
+            let (lease, at) = (&provided.value.0, provided.name.span().resolved_at(span));
+            quote_spanned!(at=> .guarded_by(&(#lease)))
+        });
+        quote_spanned!(span=> #private::Values::new((#(#each,)*)) #guard)
+    }
+
+    /// Returns the expression of the `Versioned` at `key`.
+    fn versioned(&self, private: &TokenStream, key: &Key, value: &ValueParam) -> TokenStream {
         let span = Span::mixed_site();
         let (options, ty) = (&self.options, &value.ty);
         let names = self.argument_names();
-        let key = options.key.as_ref();
-        let key = key.map(|provided| key_expression(private, &provided.value, &names));
+        let key = key_expression(private, key, &names);
         let codec = options.codec.as_ref().and_then(|provided| provided.value.expr(private));
         let client = options.using.as_ref().map(|provided| {
             let client = provided.value.reference();

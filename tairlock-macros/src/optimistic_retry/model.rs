@@ -40,8 +40,8 @@ pub(crate) struct Model {
     pub(crate) function: Function,
     pub(crate) krate: TokenStream,
     pub(crate) options: Options,
-    /// The value that the body changes. Without it, the body reads and writes by itself.
-    pub(crate) value: Option<ValueParam>,
+    /// The values that the body changes. Without one, the body reads and writes by itself.
+    pub(crate) values: Vec<ValueParam>,
     pub(crate) args: AttemptArgs,
     pub(crate) output: Output,
     pub(crate) body: RepeatableBody,
@@ -85,17 +85,15 @@ impl Model {
                 format!("`#[{OPTIMISTIC_RETRY}]` is given twice, and a function has one loop: remove one"),
             );
         }
-        let value = value::take(&mut function.sig, &mut parameter_errors);
+        let values = value::take(&mut function.sig, &mut parameter_errors);
         match parameter_errors.0 {
             Some(error) => errors.add(error),
-            None if are_options_complete => check_pairs(&options, value.as_ref(), &mut errors),
+            None if are_options_complete => check_pairs(&options, &values, &mut errors),
             None => {}
         }
-        if let Some(key) = &options.key {
-            check_key(&key.value, &argument_names(&function.sig), &mut errors);
-        }
-        if let (Some(key), Some(value)) = (&options.key, &value) {
-            reject_value_in_key(&key.value, value, &mut errors);
+        for key in options.all_keys() {
+            check_key(key, &argument_names(&function.sig), &mut errors);
+            values.iter().for_each(|value| reject_value_in_key(key, value, &mut errors));
         }
         validate::check_signature(&NAMES, &function, &mut errors);
         let body = validate::find_body(&NAMES, &function, &mut errors);
@@ -104,7 +102,7 @@ impl Model {
         let krate =
             find_crate(&options, &function.sig, &body_kind, &mut errors).unwrap_or_default();
         if let Some(error) = errors.0 {
-            return Err(InvalidItem { error, item: stub(function, value.as_ref()) });
+            return Err(InvalidItem { error, item: stub(function, &values) });
         }
         let has_exclusive_self = has_exclusive_self(&function.sig);
         let used = options.user_tokens();
@@ -135,7 +133,7 @@ impl Model {
             function,
             krate,
             options,
-            value,
+            values,
             args,
             output,
             body,
@@ -147,14 +145,14 @@ impl Model {
 }
 
 /// Returns the function to emit beside errors, with the signature that callers see.
-fn stub(mut function: Function, value: Option<&ValueParam>) -> TokenStream {
+fn stub(mut function: Function, values: &[ValueParam]) -> TokenStream {
     let mut item = quote!(#[allow(unused_variables, unused_mut, unreachable_code)]);
-    if value.is_some() {
+    if !values.is_empty() {
         returns::make_static(&mut function.sig);
     }
-    match (value, &function.body) {
-        (Some(value), Body::Block(body)) => {
-            let body = match value.stub() {
+    match &function.body {
+        Body::Block(body) if !values.is_empty() => {
+            let body = match values.iter().map(ValueParam::stub).collect::<Option<TokenStream>>() {
                 Some(stub) => {
                     let content = body.stream();
                     quote_spanned!(Span::mixed_site()=> #stub #content)
@@ -169,10 +167,16 @@ fn stub(mut function: Function, value: Option<&ValueParam>) -> TokenStream {
 }
 
 /// Reports a key without a value, a value without a key, and options that need both.
-fn check_pairs(options: &Options, value: Option<&ValueParam>, errors: &mut Errors) {
-    match (&options.key, value) {
+fn check_pairs(options: &Options, values: &[ValueParam], errors: &mut Errors) {
+    let names = (options.key.as_ref().map(|it| &it.name), options.keys.as_ref().map(|it| &it.name));
+    if let (Some(_), Some(keys)) = names {
+        let message = "`key` is one value and `keys` are several: put all of them into `keys`";
+        return errors.at(keys.span(), message);
+    }
+    let count = options.all_keys().count();
+    match (names.0.or(names.1), values.first()) {
         (Some(key), None) => errors.at(
-            key.name.span(),
+            key.span(),
             "`key` needs a parameter for the value: mark one, as in `#[value] stock: &mut Stock`",
         ),
         (None, Some(value)) => errors.at(
@@ -183,6 +187,7 @@ fn check_pairs(options: &Options, value: Option<&ValueParam>, errors: &mut Error
         ),
         (None, None) => {
             let names = [
+                options.guard.as_ref().map(|provided| &provided.name),
                 options.expire.as_ref().map(|provided| &provided.name),
                 options.default.as_ref().map(|provided| &provided.name),
                 options.codec.as_ref().map(|provided| &provided.name),
@@ -199,8 +204,17 @@ fn check_pairs(options: &Options, value: Option<&ValueParam>, errors: &mut Error
                 );
             }
         }
-        (Some(_), Some(value)) => {
-            if let Some(default) = options.default.as_ref().filter(|_| value.is_optional) {
+        (Some(key), Some(_)) if count != values.len() => errors.at(
+            key.span(),
+            format!(
+                "the numbers of keys ({count}) and of `#[value]` parameters ({}) differ: list a key for each, in their \
+                 order, as in `keys = [\"a:{{from}}\", \"a:{{to}}\"]`",
+                values.len()
+            ),
+        ),
+        (Some(_), Some(_)) => {
+            let are_optional = values.iter().all(|value| value.is_optional);
+            if let Some(default) = options.default.as_ref().filter(|_| are_optional) {
                 errors.at(
                     default.name.span(),
                     "`default` is never used, because a value that does not exist is `None` in the \

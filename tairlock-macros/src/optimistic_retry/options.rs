@@ -17,6 +17,8 @@ option_table! {
     "an option is `name = value`; the value's name is an option too: `key = \"stock:{sku}\"`";
     // name                       value        an example                         also known as
     "key"          key:          Key,         "key = \"stock:{sku}\"",            ["id", "resource", "value", "lock"];
+    "keys"         keys:         Keys,        "keys = [\"a:{from}\", \"a:{to}\"]",  ["values", "resources", "multi"];
+    "guard"        guard:        Guard,       "guard = lease",                    ["lease", "guarded_by", "fence"];
     "max_attempts" max_attempts: MaxAttempts, "max_attempts = 16",                ["attempts", "retries", "max_retries", "tries", "max_tries", "times", "limit"];
     "timeout" | "within" timeout: Timeout,    "timeout = \"2s\"",                 ["deadline", "wait", "max_elapsed", "budget", "max_wait"];
     "expire"       expire:       Expire,      "expire = \"1h\"",                  ["ttl", "expiry", "expires", "lifetime", "px", "ex"];
@@ -36,6 +38,49 @@ const EXPIRE: DurationRange = DurationRange {
     millis: 1..=100 * 365 * 86_400_000,
     range: "1 ms to 100 years",
 };
+
+/// `keys`: the keys of several values, in the order of their parameters.
+pub(crate) struct Keys(pub(crate) Vec<Key>);
+
+impl OptionValue for Keys {
+    fn parse(input: ParseStream<'_>) -> Result<Self> {
+        match input.parse()? {
+            Expr::Array(array) if !array.elems.is_empty() => {
+                array.elems.into_iter().map(Key::new).collect::<Result<_>>().map(Self)
+            }
+            other => Err(Error::new_spanned(
+                other,
+                "`keys` is a list with a key for each `#[value]`; for a number of values that varies, call \
+                 `Values::new(list).update(…)`",
+            )),
+        }
+    }
+
+    fn user_tokens(&self) -> TokenStream {
+        self.0.iter().map(Key::user_tokens).collect()
+    }
+}
+
+/// `guard`: the lease that the commit needs.
+pub(crate) struct Guard(pub(crate) Expr);
+
+impl OptionValue for Guard {
+    fn parse(input: ParseStream<'_>) -> Result<Self> {
+        input.parse().map(Self)
+    }
+
+    fn user_tokens(&self) -> TokenStream {
+        self.0.to_token_stream()
+    }
+}
+
+impl Options {
+    /// Returns the keys of `key` or of `keys`.
+    pub(crate) fn all_keys(&self) -> impl Iterator<Item = &Key> {
+        let several = self.keys.iter().flat_map(|provided| &provided.value.0);
+        self.key.iter().map(|provided| &provided.value).chain(several)
+    }
+}
 
 /// `max_attempts`: a setter.
 pub(crate) struct MaxAttempts(Expr);

@@ -28,9 +28,9 @@ pub(crate) struct ValueParam {
     declared_ty: Type,
 }
 
-/// Takes the marked parameter out of `sig`; removes and reports markers on other parameters.
-pub(crate) fn take(sig: &mut Signature, errors: &mut Errors) -> Option<ValueParam> {
-    let mut found: Option<(FnArg, Span)> = None;
+/// Takes the marked parameters out of `sig`; removes and reports a marker on `self`.
+pub(crate) fn take(sig: &mut Signature, errors: &mut Errors) -> Vec<ValueParam> {
+    let mut found = Vec::new();
     let pairs = std::mem::take(&mut sig.inputs).into_pairs();
     let mut others = Vec::new();
     for pair in pairs {
@@ -52,21 +52,25 @@ pub(crate) fn take(sig: &mut Signature, errors: &mut Errors) -> Option<ValuePara
                 "`#[value]` takes no arguments: options go into `#[optimistic_retry(…)]`",
             ));
         }
-        if matches!(arg, FnArg::Receiver(_)) {
-            errors.at(span, "`self` cannot be the value: mark a parameter of type `&mut T`");
-            others.push(syn::punctuated::Pair::new(arg, comma));
-        } else if found.is_some() {
-            errors.at(
-                span,
-                "`#[value]` is given twice, and an update changes one key: make one value of both, or \
-                 guard the function with `#[distributed_lock]`",
-            );
-        } else {
-            found = Some((arg, span));
+        match arg {
+            FnArg::Receiver(_) => {
+                errors.at(span, "`self` cannot be the value: mark a parameter of type `&mut T`");
+                others.push(syn::punctuated::Pair::new(arg, comma));
+            }
+            FnArg::Typed(arg) => found.push((arg, span)),
         }
     }
     sig.inputs = others.into_iter().collect();
-    let Some((FnArg::Typed(arg), span)) = found else { return None };
+    found.into_iter().map(|(arg, span)| parameter(arg, span, sig, errors)).collect()
+}
+
+/// Returns the value that `arg` is, and removes its lifetimes from `sig`. `span` is that of its marker.
+fn parameter(
+    arg: syn::PatType,
+    span: Span,
+    sig: &mut Signature,
+    errors: &mut Errors,
+) -> ValueParam {
     let mut only_value = sig.clone();
     only_value.inputs = std::iter::once(FnArg::Typed(arg.clone())).collect();
     let names = argument_names(&only_value);
@@ -74,7 +78,7 @@ pub(crate) fn take(sig: &mut Signature, errors: &mut Errors) -> Option<ValuePara
     take_lifetimes(sig, &arg.ty);
     let optional = option_argument(&referent);
     let ty = optional.unwrap_or(&referent).clone();
-    Some(ValueParam {
+    ValueParam {
         is_optional: optional.is_some(),
         attrs: arg.attrs.into_iter().filter(|attr| !attr.path().is_ident("cfg")).collect(),
         pat: *arg.pat,
@@ -83,7 +87,7 @@ pub(crate) fn take(sig: &mut Signature, errors: &mut Errors) -> Option<ValuePara
         span,
         names,
         declared_ty: *arg.ty,
-    })
+    }
 }
 
 /// Checks the parameter, and returns the type behind its `&mut`.

@@ -113,7 +113,8 @@ pub(crate) fn hidden_attribute(name: &str, item: &TokenStream) -> Option<Error> 
 
 /// Whether `tokens` contain an expansion of this crate. Nested functions are expanded after the outer one.
 fn is_expansion(tokens: TokenStream) -> bool {
-    const CALLS: [&str; 5] = ["hold", "update_loop", "retry_loop", "once", "once_with"];
+    const CALLS: [&str; 6] =
+        ["hold", "update_loop", "several_loop", "retry_loop", "once", "once_with"];
     let trees: Vec<TokenTree> = tokens.into_iter().collect();
     let is_call = |path: &[TokenTree]| {
         matches!(path, [TokenTree::Ident(module), _, _, TokenTree::Ident(function)]

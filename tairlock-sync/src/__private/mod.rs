@@ -38,6 +38,10 @@ pub use crate::once::{
     record::{Admitted, LockedRecord, admit},
 };
 use crate::{Client, Error, Lock, LockAll, client::default::default_client};
+pub use crate::{
+    Values,
+    value::several::{SeveralLoop, several_loop},
+};
 
 /// Returns a lock of the default client. Without a default client, its acquire fails.
 pub fn default_lock(key: &(impl ?Sized + AttributeKey)) -> Lock {

@@ -81,6 +81,9 @@ impl LockGuard {
         if is_closed {
             return Err(Error::Closed);
         }
+        if client.is_quorum() {
+            lease.mark_of_quorum();
+        }
         Ok(Self { client: Arc::clone(client), lease, handle, released: false })
     }
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod fenced;
 mod session;
+pub(crate) mod several;
 
 use std::{fmt, sync::Arc};
 

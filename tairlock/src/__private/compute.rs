@@ -10,9 +10,17 @@ use pin_project_lite::pin_project;
 use tairlock_core::macro_support::nested_update::Body;
 
 use super::retry::{RetryLoop, UpdateLoop};
+use crate::{Client, ValueSet, value::several::SeveralLoop};
 
 impl<T> UpdateLoop<'_, T> {
     /// Runs `body`, in which an update of the same value fails at once.
+    pub fn compute<F: Future>(&self, body: F) -> Compute<F> {
+        Compute { scope: self.body(), body }
+    }
+}
+
+impl<S: ValueSet<Client>> SeveralLoop<'_, S> {
+    /// Runs `body`, in which an update of one of the values fails at once.
     pub fn compute<F: Future>(&self, body: F) -> Compute<F> {
         Compute { scope: self.body(), body }
     }

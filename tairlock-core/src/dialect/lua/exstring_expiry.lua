@@ -5,11 +5,11 @@ end
 
 -- Returns the value's TTL, and the time at which it expires if that is known. Before Redis 7.2 the clock advances during a
 -- script, so the sum is exact only if the clock shows the same millisecond before and after. Otherwise it is too early.
-local function read_expiry()
+local function read_expiry(read_ttl)
   local before, left
   for _ = 1, 3 do
     before = clock_in_millis()
-    left = redis.call('PTTL', KEYS[1])
+    left = read_ttl()
     if left < 0 or before == clock_in_millis() then break end
   end
   if left < 0 then return end

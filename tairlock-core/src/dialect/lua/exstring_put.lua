@@ -18,7 +18,7 @@ if ARGV[1] == 'create' then return {'moved'} end
 if held[2] >= 9223372036854774784 then return {'end'} end
 if held[2] >= 9007199254740991 then return {'far'} end
 local at
-if ARGV[4] == 'keep' then left, at = read_expiry() end
+if ARGV[4] == 'keep' then left, at = read_expiry(function() return redis.call('PTTL', KEYS[1]) end) end
 if left then
   -- EXSET refuses a TTL of 0.
   redis.call('EXSET', KEYS[1], value, 'XX', 'PX', left == '0' and '1' or left)

@@ -6,7 +6,7 @@ if version and version ~= ARGV[2] or not is_base(held[1], ARGV[4]) then
   return version and {'held', version, held[1]} or {'moved'}
 end
 local left, at = tonumber(ARGV[3]) and ARGV[3]
-if ARGV[3] == 'keep' then left, at = read_expiry() end
+if ARGV[3] == 'keep' then left, at = read_expiry(function() return redis.call('PTTL', KEYS[1]) end) end
 local reply = redis.call('EXCAS', KEYS[1], ARGV[1], ARGV[2])
 if type(reply) ~= 'table' then return {'none'} end
 if reply[1] ~= 'OK' and reply[1]['ok'] ~= 'OK' then return {'moved'} end

@@ -97,6 +97,13 @@ impl ClusterRequest {
                 ops.iter().filter_map(Op::key).map(part).collect()
             }
             Op::InspectBatch(keys) => keys.iter().map(part).collect(),
+            Op::Transaction(transaction) => {
+                let refused = |request| SlotRequest {
+                    result: transaction.cross_slot_error().map(Err),
+                    ..request
+                };
+                op.key().map(part).map(refused).into_iter().collect()
+            }
             other => other.key().into_iter().map(part).collect(),
         };
         Self { op, confirm, slots, epoch: 0 }

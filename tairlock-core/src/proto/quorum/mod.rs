@@ -358,7 +358,7 @@ fn refused(op: &Op) -> BackendError {
             "a quorum issues no fences: its servers know nothing of each other, so no number of theirs \
              is sure to be above the last; use one server, or a lock without a fence"
         }
-        Op::Value(_) | Op::Fenced(..) => {
+        Op::Value(_) | Op::Transaction(_) | Op::Fenced(..) => {
             "values cannot be kept on a quorum: its servers know nothing of each other, and each would \
              have a value of its own; use a client of one server"
         }

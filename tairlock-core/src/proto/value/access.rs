@@ -1,7 +1,7 @@
 //! [`ValueAccess`]: one operation on a value. It is retried if that is safe, and resolved if a lost reply leaves a
 //! write ambiguous.
 
-use std::time::Duration;
+use std::{fmt::Debug, time::Duration};
 
 use crate::{
     BackendError, Error, Key, Operation,
@@ -19,13 +19,13 @@ use crate::{
 /// executed now, or the conflict shows the stored value and its write id. Writes without an expected version are read
 /// back instead.
 #[derive(Debug)]
-pub struct ValueAccess {
-    op: ValueOp,
+pub struct ValueAccess<A: Accessible = ValueOp> {
+    op: A,
     timeout: Duration,
     deadline: Timestamp,
     backoff: Backoff,
     next_id: u64,
-    state: State,
+    state: State<A::Outcome>,
     /// The first error after which the operation may have been executed.
     ambiguous: Option<BackendError>,
     /// Whether the one retry without a pause was used: a connection that died while idle is no outage.
@@ -33,10 +33,31 @@ pub struct ValueAccess {
 }
 
 #[derive(Debug)]
-enum State {
+enum State<T> {
     ReadyAt(Timestamp),
     InFlight(RequestId),
-    Finished(Option<ValueOutcome>),
+    Finished(Option<T>),
+}
+
+/// An operation that a [`ValueAccess`] can send: on one value, or on several.
+pub trait Accessible: Debug {
+    /// The result of the operation.
+    type Outcome: Debug;
+
+    /// Returns whether the operation may change a value.
+    fn is_write(&self) -> bool;
+
+    /// Returns the operation to send.
+    fn to_op(&self) -> Op;
+
+    /// Returns the read that follows a lost reply if the operation cannot be repeated.
+    fn read_back(&self) -> Op;
+
+    /// Returns the meaning of `response`. `ambiguous` is the error of an earlier request that may have been executed.
+    fn answered(&self, response: Response, ambiguous: Option<BackendError>) -> Self::Outcome;
+
+    /// Returns the result of an operation that ends without a response.
+    fn failed(error: BackendError, may_have_written: bool) -> Self::Outcome;
 }
 
 /// The result of an operation on a value.
@@ -56,17 +77,11 @@ pub enum ValueOutcome {
     Unknown(BackendError),
 }
 
-impl ValueAccess {
+impl<A: Accessible> ValueAccess<A> {
     /// Creates the access of `op`. Each attempt takes at most `timeout`, and transient errors are retried until
     /// `deadline`.
     #[must_use]
-    pub fn new(
-        op: ValueOp,
-        timeout: Duration,
-        deadline: Timestamp,
-        seed: u64,
-        now: Timestamp,
-    ) -> Self {
+    pub fn new(op: A, timeout: Duration, deadline: Timestamp, seed: u64, now: Timestamp) -> Self {
         Self {
             op,
             timeout,
@@ -81,7 +96,7 @@ impl ValueAccess {
 
     /// Returns the operation.
     #[must_use]
-    pub const fn op(&self) -> &ValueOp {
+    pub const fn op(&self) -> &A {
         &self.op
     }
 
@@ -116,53 +131,12 @@ impl ValueAccess {
         }
     }
 
-    fn finish(&mut self, outcome: ValueOutcome) {
+    fn finish(&mut self, outcome: A::Outcome) {
         self.state = State::Finished(Some(outcome));
     }
 
-    fn answered(&mut self, response: Response) {
-        let Some(error) = self.ambiguous.take() else {
-            let outcome = self.unambiguous(response);
-            return self.finish(outcome);
-        };
-        let outcome = match response {
-            // The write was executed now, and therefore not before.
-            Response::Written(_) | Response::Removed => self.unambiguous(response),
-            Response::Current(stored) => match resolve(&self.op.action, &stored) {
-                WriteFate::Done => ValueOutcome::Written(match self.op.action.expected() {
-                    Some(expected) => expected + 1,
-                    None => stored.version,
-                }),
-                WriteFate::NotDone => ValueOutcome::Conflict(Some(stored)),
-                WriteFate::Unknown => ValueOutcome::Unknown(error),
-            },
-            _ => ValueOutcome::Unknown(error),
-        };
-        self.finish(outcome);
-    }
-
-    fn unambiguous(&self, response: Response) -> ValueOutcome {
-        match (response, &self.op.action) {
-            (Response::Current(stored), ValueAction::Read) => ValueOutcome::Read(Some(stored)),
-            (Response::KeyMissing, ValueAction::Read) => ValueOutcome::Read(None),
-            (Response::Current(stored), _) => ValueOutcome::Conflict(Some(stored)),
-            (Response::KeyMissing, _) => ValueOutcome::Conflict(None),
-            (Response::Written(version), _) => ValueOutcome::Written(version),
-            (Response::Removed, _) => ValueOutcome::Removed,
-            (other, action) => {
-                let text = format!("{action:?} got an unexpected reply: {other:?}");
-                let error = BackendError::ambiguous(BackendErrorKind::UnexpectedReply, text);
-                if *action == ValueAction::Read {
-                    ValueOutcome::Failed(error)
-                } else {
-                    ValueOutcome::Unknown(error)
-                }
-            }
-        }
-    }
-
     fn failed(&mut self, error: BackendError, now: Timestamp) {
-        if error.is_ambiguous() && self.op.action != ValueAction::Read {
+        if error.is_ambiguous() && self.op.is_write() {
             self.ambiguous.get_or_insert_with(|| error.clone());
         }
         let lost_line = error.is_connection_error();
@@ -177,8 +151,8 @@ impl ValueAccess {
             return;
         }
         let outcome = match self.ambiguous.take() {
-            Some(first) => ValueOutcome::Unknown(first),
-            None => ValueOutcome::Failed(error),
+            Some(first) => A::failed(first, true),
+            None => A::failed(error, false),
         };
         self.finish(outcome);
     }
@@ -187,19 +161,16 @@ impl ValueAccess {
     /// have been executed. A second overwrite would undo later writes of other clients. A second create would store
     /// again what another client has consumed and removed.
     fn next_op(&self) -> Op {
-        let is_repeatable =
-            !matches!(self.op.action, ValueAction::Create { .. } | ValueAction::Overwrite { .. });
-        let repeat = self.ambiguous.is_none() || is_repeatable;
-        let action = if repeat { self.op.action.clone() } else { ValueAction::Read };
-        Op::Value(ValueOp { key: self.op.key.clone(), action })
+        let op = self.op.to_op();
+        if self.ambiguous.is_none() || op.is_repeatable() { op } else { self.op.read_back() }
     }
 }
 
-impl StateMachine for ValueAccess {
-    type Output = ValueOutcome;
+impl<A: Accessible> StateMachine for ValueAccess<A> {
+    type Output = A::Outcome;
     type Channel = ();
 
-    fn poll(&mut self, now: Timestamp) -> Step<ValueOutcome, ()> {
+    fn poll(&mut self, now: Timestamp) -> Step<A::Outcome, ()> {
         match &mut self.state {
             State::ReadyAt(at) if now < *at => Step::Wait(*at),
             State::ReadyAt(_) => {
@@ -219,7 +190,10 @@ impl StateMachine for ValueAccess {
     fn handle(&mut self, event: Event, now: Timestamp) {
         match (event, &self.state) {
             (Event::Reply(id, reply), State::InFlight(request)) if id == *request => match reply {
-                Ok(response) => self.answered(response),
+                Ok(response) => {
+                    let outcome = self.op.answered(response, self.ambiguous.take());
+                    self.finish(outcome);
+                }
                 Err(error) => self.failed(error, now),
             },
             _ => {}
@@ -227,15 +201,73 @@ impl StateMachine for ValueAccess {
     }
 }
 
+impl Accessible for ValueOp {
+    type Outcome = ValueOutcome;
+
+    fn is_write(&self) -> bool {
+        self.action != ValueAction::Read
+    }
+
+    fn to_op(&self) -> Op {
+        Op::Value(self.clone())
+    }
+
+    fn read_back(&self) -> Op {
+        Op::Value(Self { key: self.key.clone(), action: ValueAction::Read })
+    }
+
+    fn answered(&self, response: Response, ambiguous: Option<BackendError>) -> ValueOutcome {
+        let Some(error) = ambiguous else { return unambiguous(&self.action, response) };
+        match response {
+            // The write was executed now, and therefore not before.
+            Response::Written(_) | Response::Removed => unambiguous(&self.action, response),
+            Response::Current(stored) => match resolve(&self.action, &stored) {
+                WriteFate::Done => ValueOutcome::Written(match self.action.expected() {
+                    Some(expected) => expected + 1,
+                    None => stored.version,
+                }),
+                WriteFate::NotDone => ValueOutcome::Conflict(Some(stored)),
+                WriteFate::Unknown => ValueOutcome::Unknown(error),
+            },
+            _ => ValueOutcome::Unknown(error),
+        }
+    }
+
+    fn failed(error: BackendError, may_have_written: bool) -> ValueOutcome {
+        if may_have_written { ValueOutcome::Unknown(error) } else { ValueOutcome::Failed(error) }
+    }
+}
+
+/// Returns the meaning of the only reply to `action`.
+fn unambiguous(action: &ValueAction, response: Response) -> ValueOutcome {
+    match (response, action) {
+        (Response::Current(stored), ValueAction::Read) => ValueOutcome::Read(Some(stored)),
+        (Response::KeyMissing, ValueAction::Read) => ValueOutcome::Read(None),
+        (Response::Current(stored), _) => ValueOutcome::Conflict(Some(stored)),
+        (Response::KeyMissing, _) => ValueOutcome::Conflict(None),
+        (Response::Written(version), _) => ValueOutcome::Written(version),
+        (Response::Removed, _) => ValueOutcome::Removed,
+        (other, action) => {
+            let text = format!("{action:?} got an unexpected reply: {other:?}");
+            let error = BackendError::ambiguous(BackendErrorKind::UnexpectedReply, text);
+            if *action == ValueAction::Read {
+                ValueOutcome::Failed(error)
+            } else {
+                ValueOutcome::Unknown(error)
+            }
+        }
+    }
+}
+
 /// The fate of a write whose reply was lost.
-enum WriteFate {
+pub(super) enum WriteFate {
     Done,
     NotDone,
     Unknown,
 }
 
 /// Determines from the `stored` value whether the write `action` was executed.
-fn resolve(action: &ValueAction, stored: &StoredValue) -> WriteFate {
+pub(super) fn resolve(action: &ValueAction, stored: &StoredValue) -> WriteFate {
     if let (Some(ours), Some(theirs)) = (action.mark(), stored.write_id)
         && ours == theirs
     {
@@ -330,6 +362,6 @@ pub(super) fn backend(key: Key, operation: Operation, error: BackendError) -> Er
 }
 
 /// Returns the error of a write whose reply was lost. Call it in the task of the write's caller.
-pub(super) fn maybe_committed(key: Key, error: BackendError) -> Error {
+pub(crate) fn maybe_committed(key: Key, error: BackendError) -> Error {
     with_unknown_outcome(Error::MaybeCommitted { key, error })
 }

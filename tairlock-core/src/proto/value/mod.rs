@@ -7,6 +7,7 @@ mod lru;
 pub mod pause;
 #[cfg(test)]
 mod tests;
+pub mod transaction;
 pub mod update;
 
 pub use fenced::{fenced_read, fenced_write};

@@ -12,7 +12,7 @@ use std::{
 use tairlock_tidy::files::root;
 
 /// The files below `src/` of both crates that have one source.
-const TWINS: [&str; 23] = [
+const TWINS: [&str; 24] = [
     "__private/once.rs",
     "__private/permits.rs",
     "__private/retry.rs",
@@ -36,6 +36,7 @@ const TWINS: [&str; 23] = [
     "value/fenced.rs",
     "value/mod.rs",
     "value/session.rs",
+    "value/several.rs",
 ];
 
 /// Files of both crates whose code differs, because drivers wait in different ways. The documentation of their public
