@@ -60,3 +60,12 @@ fn failed_update_that_is_applied_is_found() {
     let broken = broken_promises("failed-update-applied");
     assert_eq!(broken, ["values are linearizable", "values come from writes"]);
 }
+
+/// `tests/torture --transfers 100000` makes more of them, on every server and in clusters.
+#[test]
+fn transfers_keep_the_sum_under_faults() {
+    let arguments = ["--transfers", "100", "--seed", "1", "--only", "one "];
+    let output = Command::new(env!("CARGO_BIN_EXE_torture")).args(arguments).output();
+    let output = output.expect("the program runs");
+    assert!(output.status.success(), "{output:?}");
+}

@@ -12,7 +12,7 @@ use std::{
 
 use tairlock::Error;
 use tairlock_tests::{
-    Proxy, Server, binaries::Binary, program::Program, proxy::Fault, server::Builder,
+    HANG_TIMEOUT, Proxy, Server, binaries::Binary, program::Program, proxy::Fault, server::Builder,
 };
 
 /// Both formats of values.
@@ -375,9 +375,46 @@ async fn unpolled_update_delays_no_other() {
         assert_eq!(add().await.expect("an update"), 1);
         let mut unpolled = std::pin::pin!(add());
         std::future::poll_fn(|cx| std::task::Poll::Ready(_ = unpolled.as_mut().poll(cx))).await;
-        let other = tokio::time::timeout(tairlock_tests::HANG_TIMEOUT, add()).await;
+        let other = tokio::time::timeout(HANG_TIMEOUT, add()).await;
         let mut counts = [other.expect(format), unpolled.await].map(|count| count.expect(format));
         counts.sort_unstable();
         assert_eq!(counts, [2, 3], "{format}");
     }
+}
+
+#[test]
+fn three_processes_beside_a_failing_one_run_each_tick_once() {
+    let server = Server::redis7().start().expect("a server");
+    let url = server.url();
+    let start = |(kind, late)| {
+        Program::start(env!("CARGO_BIN_EXE_counter"), &[&url, kind, "4", late, "100"]).expect(kind)
+    };
+    let mut started =
+        [("failing-ticks", "0"), ("ticks", "0"), ("ticks", "7"), ("ticks", "300")].map(start);
+    let runs = started.each_ref().map(|program| program.line().parse::<u64>().expect("a number"));
+    assert!(started.iter_mut().all(Program::exited_successfully));
+    assert!(runs[0] > 0 && runs[1..].iter().sum::<u64>() == 100, "{runs:?}");
+    let client = tairlock_sync::Client::connect(&*url).expect("a client");
+    for tick in 0..100 {
+        let runs = client.versioned::<u64>(format!("runs:{tick}")).read().expect("read");
+        assert_eq!(runs.map(|runs| runs.value), Some(1), "tick {tick}");
+    }
+}
+
+#[tokio::test]
+async fn thousand_callers_of_a_cold_key_compute_it_once() {
+    let server = Server::redis7().start().expect("a server");
+    let (runs, mut tasks) = (Arc::new(AtomicU64::new(0)), tokio::task::JoinSet::new());
+    for _ in 0..4 {
+        let client = tairlock::Client::builder().url(server.url()).response_timeout(HANG_TIMEOUT);
+        let once = client.build().await.expect("a client").once("report").wait(HANG_TIMEOUT);
+        for _ in 0..250 {
+            let (once, runs) = (once.clone(), Arc::clone(&runs));
+            tasks.spawn(async move {
+                once.run(|_| async { Ok::<_, Error>(runs.fetch_add(1, Ordering::SeqCst)) }).await
+            });
+        }
+    }
+    let results: Result<Vec<_>, _> = tasks.join_all().await.into_iter().collect();
+    assert_eq!((results.expect("results"), runs.load(Ordering::SeqCst)), (vec![0; 1_000], 1));
 }

@@ -47,6 +47,7 @@ impl Capability {
                 "detached permits are resumed once",
                 "locks of all kinds are acquired together",
                 "key of several locks has one mode",
+                "guarded write needs a writer",
             ],
             Self::PlainReadsOfPrimary => &["versions are exact at their limits"],
             Self::NoExpiryInScripts => &["no increment is lost to removals"],

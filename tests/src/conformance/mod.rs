@@ -13,6 +13,7 @@ mod once;
 mod passing_on;
 mod permits;
 mod several;
+mod transactions;
 mod values;
 mod versions;
 mod ways;
@@ -85,6 +86,11 @@ impl Context<'_> {
 /// Takes a lock that is free.
 fn take(client: &dyn TestClient, options: &LockOptions) -> Box<dyn TestGuard> {
     client.acquire(options).unwrap_or_else(|error| panic!("a free lock: {error}"))
+}
+
+/// Runs `call` on a thread of its own: a body runs inside its driver's executor, and in the scope of its lock.
+fn elsewhere<T: Send>(call: impl FnOnce() -> T + Send) -> T {
+    std::thread::scope(|scope| scope.spawn(call).join().expect("no panic"))
 }
 
 /// Asserts that the lock is busy.
@@ -205,6 +211,19 @@ const SINGLE_SERVER_CASES: &[(&str, Case)] = &[
     ("locks of all kinds are acquired together", several::locks_of_all_kinds_are_acquired_together),
     ("key of several locks has one mode", several::key_of_several_locks_has_one_mode),
     ("repeated lock has the fence of either", several::repeated_lock_has_the_fence_of_either),
+    (
+        "several values are created changed and removed together",
+        transactions::are_created_changed_and_removed_together,
+    ),
+    ("several values have an expiry each", transactions::have_an_expiry_each),
+    (
+        "several values are compared although left alone",
+        transactions::are_compared_although_left_alone,
+    ),
+    ("several values keep their sum at every read", transactions::keep_their_sum_at_every_read),
+    ("several values are refused with the cause", transactions::are_refused_with_the_cause),
+    ("guarded write needs its lock", transactions::guarded_write_needs_its_lock),
+    ("guarded write needs a writer", transactions::guarded_write_needs_a_writer),
     ("once stores its result for keep", once::stores_its_result_for_keep),
     ("once tries again after an error", once::tries_again_after_an_error),
     ("once reports an unknown outcome", once::reports_an_unknown_outcome),

@@ -8,7 +8,7 @@ use std::{
 
 use tairlock::Error;
 
-use super::Context;
+use super::{Context, elsewhere};
 use crate::driver::{OnceOptions, TestClient};
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -19,11 +19,6 @@ const DECLINED: Error = Error::NoDefaultClient;
 fn run(client: &dyn TestClient, options: &OnceOptions, result: &str) -> Result<String, Error> {
     let ran = client.once(options, &mut |_| Ok(result.into()))?;
     Ok(ran.map_or("skipped".to_owned(), |bytes| String::from_utf8(bytes).expect("text")))
-}
-
-/// Runs `call` on a thread of its own: a body runs inside its driver's executor, and in the scope of its lock.
-fn elsewhere<T: Send>(call: impl FnOnce() -> T + Send) -> T {
-    thread::scope(|scope| scope.spawn(call).join().expect("no panic"))
 }
 
 fn lifetime_of_record(context: Context<'_>) -> Duration {

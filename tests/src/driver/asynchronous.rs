@@ -177,6 +177,10 @@ impl<E: Executor> TestClient for AsyncClient<E> {
         self.executor.block_on(fenced.set(&value.to_vec(), fence))
     }
 
+    super::several_values::methods!(tairlock, |this| this.client, |call| this
+        .executor
+        .block_on(call));
+
     super::once::methods!(|this| this.client, |call| this.executor.block_on(call), |result| {
         std::future::ready(result)
     });

@@ -140,6 +140,8 @@ impl TestClient for BlockingClient {
         self.0.fenced::<()>(key).bytes().set(&value.to_vec(), fence)
     }
 
+    super::several_values::methods!(tairlock_sync, |this| this.0, |call| call);
+
     super::once::methods!(|this| this.0, |call| call, |result| result);
 
     fn value(&self, value_options: &ValueOptions) -> Box<dyn Value> {

@@ -6,6 +6,7 @@ mod election;
 mod multi;
 mod once;
 mod permits;
+mod several_values;
 mod values;
 
 use std::{fs, io, path::PathBuf, sync::Arc, task::Waker, time::Duration};
@@ -16,7 +17,7 @@ pub use once::{OnceBody, OnceOptions};
 pub use permits::Part;
 use tairlock::{
     CommandSet, Confirm, Credentials, DetachedLease, Error, FencedSnapshot, Holder, Holders,
-    Leader, Leadership, Lease, ReleaseOutcome, doctor::Report,
+    Leader, Leadership, Lease, ReleaseOutcome, Snapshot, doctor::Report,
 };
 pub use values::{Change, Turns, Value, ValueOptions};
 
@@ -194,6 +195,17 @@ pub trait TestClient: Send + Sync {
 
     /// A handle on a versioned value, as the driver's `versioned`.
     fn value(&self, value_options: &ValueOptions) -> Box<dyn Value>;
+
+    /// As `read` of the driver's `Values`, as bytes.
+    fn read_values(&self, all: &[ValueOptions]) -> Result<Vec<Option<Snapshot<Vec<u8>>>>, Error>;
+
+    /// As `update` of the driver's `Values`, as bytes that may be missing.
+    fn update_values(
+        &self,
+        all: &[ValueOptions],
+        guard: Option<&Lease>,
+        change: Change<'_, Vec<Option<Vec<u8>>>>,
+    ) -> Result<(), Error>;
 
     /// As `run` of the driver's `once`, as bytes; as `try_run` if the options do not wait.
     fn once(&self, options: &OnceOptions, body: OnceBody<'_>) -> Result<Option<Vec<u8>>, Error>;

@@ -27,6 +27,7 @@ mod queue;
 mod regressions;
 mod renewal;
 mod subscriber;
+mod transactions;
 mod user_pool;
 mod values;
 mod watch;

@@ -60,6 +60,14 @@ fn versioned(client: &dyn TestClient) {
     assert!(value.read().expect("read").is_some_and(|it| it.version == version));
     let version = value.overwrite(b"3").expect("overwrite");
     value.remove(version).expect("remove");
+    let both = ["order:4", "order:5:other"].map(ValueOptions::new);
+    for texts in [[Some(b"1".to_vec()), None], [None, Some(b"1".to_vec())]] {
+        let updated = client.update_values(&both, None, &mut |copies| {
+            copies.clone_from_slice(&texts);
+            Ok(())
+        });
+        updated.expect("several values");
+    }
 }
 
 fn fenced(client: &dyn TestClient) {

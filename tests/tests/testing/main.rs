@@ -7,6 +7,7 @@ mod faults;
 mod messages;
 mod once;
 mod run;
+mod several;
 
 use std::time::Duration;
 

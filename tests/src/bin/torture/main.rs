@@ -3,6 +3,7 @@
 //! Many processes use real servers while both fail at random. Each process writes down what it did, and the checks read
 //! the whole history.
 
+mod bank;
 mod check;
 mod clock;
 mod history;
@@ -44,6 +45,9 @@ struct Arguments {
     /// Uses a small lock with this fault instead of tairlock's, until the checks find it.
     #[arg(long, value_enum)]
     plant: Option<worker::Planted>,
+    /// Moves money among accounts in place of all that, until so many transfers are committed.
+    #[arg(long)]
+    transfers: Option<u64>,
     /// Checks the history in this folder again, which a run has left.
     #[arg(long, value_name = "FOLDER")]
     check: Option<PathBuf>,
@@ -58,6 +62,11 @@ fn main() -> ExitCode {
         worker::run(&serde_json::from_str(job).expect("a job"));
         return ExitCode::SUCCESS;
     }
+    if let Some(transfers) = arguments.transfers {
+        let rounds =
+            plan::rounds(seed(&arguments)).filter(|it| it.name().contains(&arguments.only));
+        return if bank::run(transfers, rounds) { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    }
     let report = match &arguments.check {
         Some(folder) => Report::of_history(folder),
         None => run(&arguments),
@@ -66,8 +75,12 @@ fn main() -> ExitCode {
     if report.is_clean() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
+fn seed(arguments: &Arguments) -> u64 {
+    arguments.seed.unwrap_or_else(|| RandomState::new().hash_one(0) % 1_000_000)
+}
+
 fn run(arguments: &Arguments) -> Report {
-    let seed = arguments.seed.unwrap_or_else(|| RandomState::new().hash_one(0) % 1_000_000);
+    let seed = seed(arguments);
     let end = Instant::now() + Duration::from_secs(arguments.seconds);
     let mut report = Report::new(seed);
     let only = if arguments.plant.is_some() { "one " } else { &arguments.only };

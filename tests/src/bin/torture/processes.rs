@@ -22,6 +22,8 @@ pub(crate) struct Job {
     pub(crate) confirm: bool,
     /// Whether the servers are a quorum, which has plain locks only.
     pub(crate) is_quorum: bool,
+    /// Whether the process makes transfers, and nothing else.
+    pub(crate) is_bank: bool,
     /// The fault that the checks must find, in a lock that is not tairlock's.
     pub(crate) planted: Option<Planted>,
     /// The folder of the history.

@@ -21,7 +21,7 @@ use crate::{
 /// The number of processes that use locks.
 const PROCESSES: usize = 3;
 /// The time for the processes to end after the last fault. They use every lock once more.
-const END: Duration = Duration::from_secs(60);
+pub(crate) const END: Duration = Duration::from_secs(60);
 
 /// The result of a round.
 #[derive(Debug)]
@@ -46,6 +46,7 @@ pub(crate) fn run(
         address: servers.address(),
         confirm: round.confirm,
         is_quorum: round.deployment == crate::plan::Deployment::Quorum,
+        is_bank: false,
         planted,
         folder: folder.path().to_owned(),
     };
@@ -68,7 +69,7 @@ pub(crate) fn run(
 }
 
 /// Returns a new folder in memory, if the system has one: a busy disk would delay the callers that write their history.
-fn history_folder() -> std::io::Result<TempDir> {
+pub(crate) fn history_folder() -> std::io::Result<TempDir> {
     let mut folder = tempfile::Builder::new();
     folder.prefix("torture-");
     folder.tempdir_in("/dev/shm").or_else(|_| folder.tempdir())

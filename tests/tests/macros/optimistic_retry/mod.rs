@@ -6,6 +6,7 @@ mod blocking;
 mod hygiene;
 mod nested;
 mod other_attributes;
+mod several;
 mod signatures;
 mod two_clients;
 mod with_lock;

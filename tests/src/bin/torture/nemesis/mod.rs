@@ -63,6 +63,23 @@ const FAULTS: &[Inject] = &[
     Nemesis::repeat_messages,
 ];
 
+/// The faults that lose no data, on one server and in a cluster.
+const LOSSLESS_FAULTS: &[Inject] = &[
+    Nemesis::pause_process,
+    Nemesis::kill_process,
+    |nemesis| if nemesis.has_failover() { nemesis.move_slot() } else { nemesis.freeze_server() },
+    Nemesis::fill_memory,
+    Nemesis::refuse_writes,
+    Nemesis::kill_connections,
+    Nemesis::flush_scripts,
+    Nemesis::lose_message,
+    Nemesis::lose_message,
+    Nemesis::lose_message,
+    Nemesis::lose_message,
+    Nemesis::delay_replies,
+    Nemesis::break_connections,
+];
+
 /// Injects faults into the servers and processes of a round.
 pub(crate) struct Nemesis {
     pub(crate) servers: Servers,
@@ -88,17 +105,27 @@ impl Nemesis {
 
     /// Injects faults for `trouble`, and undoes them.
     pub(crate) fn run(&mut self, trouble: Duration) -> Result<(), Error> {
+        self.run_with(FAULTS, 250, trouble)
+    }
+
+    /// As [`run`](Self::run), with the faults that lose no data. Most of them stop all writes, so they are less frequent.
+    pub(crate) fn run_lossless(&mut self, trouble: Duration) -> Result<(), Error> {
+        self.run_with(LOSSLESS_FAULTS, 1_000, trouble)
+    }
+
+    /// `max_gap` is the longest time between two faults, in milliseconds.
+    fn run_with(&mut self, faults: &[Inject], max_gap: u64, trouble: Duration) -> Result<(), Error> {
         let end = now() + span(trouble);
         while now() < end {
             self.repair_due(now())?;
-            let inject = self.random.pick(FAULTS);
+            let inject = self.random.pick(faults);
             // A server may close the connection that a fault is injected on.
             if let Err(error) = inject(self) {
                 self.record("not injected", error.to_string());
             }
             self.record_promotions()?;
             // The time between two faults is what the seed varies.
-            thread::park_timeout(self.random.ms(0, 250));
+            thread::park_timeout(self.random.ms(0, max_gap));
         }
         self.heal()
     }

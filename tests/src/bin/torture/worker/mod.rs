@@ -72,12 +72,15 @@ pub(crate) fn run(job: &Job) {
         });
         return;
     }
-    recorder::PanickingRecorder::install(journal);
     let driver: Box<dyn Driver> = match &*job.driver {
         "tokio" => Box::new(TokioDriver::default()),
         "smol" => Box::new(SmolDriver),
         _ => Box::new(BlockingDriver),
     };
+    if job.is_bank {
+        return crate::bank::work(job, &*connect(job, &*driver));
+    }
+    recorder::PanickingRecorder::install(journal);
     let clients = [(); 2].map(|()| connect(job, &*driver));
     thread::scope(|scope| {
         for number in 0..CALLERS {
@@ -101,7 +104,7 @@ fn random_of(job: &Job, caller: usize) -> Random {
 }
 
 /// Connects, although a server may be in trouble just now.
-fn connect(job: &Job, driver: &dyn Driver) -> Box<dyn TestClient> {
+pub(crate) fn connect(job: &Job, driver: &dyn Driver) -> Box<dyn TestClient> {
     let confirm = job.confirm.then(|| Confirm::replicas(1).timeout(CONFIRM_TIMEOUT));
     let config = Config {
         endpoint: Some(job.address.endpoint()),

@@ -1,0 +1,37 @@
+//! Updates of several values in the test kit.
+
+use tairlock::{
+    Client, Error, Operation, Values,
+    testing::{Fault, Outcome, TestStore},
+};
+
+use crate::secs;
+
+async fn add_one_to_each(client: Client) -> Result<(u32, u32), Error> {
+    let [a, b] = ["a", "b"].map(|key| client.versioned::<u32>(key).default(0).max_attempts(3));
+    let both = Values::new((a, b));
+    let updated = both.update(|(a, b)| {
+        (*a, *b) = (*a + 1, *b + 1);
+        Ok((*a, *b))
+    });
+    updated.await
+}
+
+#[tokio::test]
+async fn fault_of_one_value_meets_the_whole_commit() {
+    let store = TestStore::new();
+    let update = async || {
+        let updating = tokio::spawn(add_one_to_each(store.client()));
+        store.advance(secs(10)).await;
+        updating.await.unwrap()
+    };
+    assert_eq!(update().await.unwrap(), (1, 1));
+    store.inject(Fault::reply_lost().during(Operation::Write).on("b"));
+    assert_eq!(update().await.unwrap(), (2, 2));
+    // Another machine makes the same change first.
+    store.inject(Fault::conflict().on("b"));
+    assert_eq!(update().await.unwrap(), (4, 4));
+    assert!(store.history().iter().any(|entry| entry.outcome == Outcome::Conflict));
+    store.inject(Fault::conflict().always());
+    assert!(matches!(update().await, Err(Error::Exhausted { attempts: 3, .. })));
+}
