@@ -15,6 +15,9 @@ mod guide_locks {}
 #[doc = include_str!("guide/updates.md")]
 mod guide_updates {}
 
+#[doc = include_str!("guide/once.md")]
+mod guide_once {}
+
 #[doc = include_str!("guide/waiting.md")]
 mod guide_waiting {}
 
