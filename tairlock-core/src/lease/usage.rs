@@ -12,13 +12,34 @@ pub(super) struct Usage {
     is_closed: bool,
     is_outcome_unknown: bool,
     is_of_quorum: bool,
+    /// The first claim on the token beyond this lease, which rules out the other one.
+    token_use: Option<TokenUse>,
     confirm: Option<Confirm>,
     pub(super) is_downgraded: bool,
     /// Whether a release wakes the watchers of the lease. Usually the only one has released it, and needs no wake-up.
     pub(super) announces_release: bool,
 }
 
+/// A use of a token that may outlast its guard.
+///
+/// A lease has one of them only. Otherwise a write with the token is delayed, the guard ends, the next waiter of the client gets
+/// the same token, and the server commits the write in the middle of that holder's work.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TokenUse {
+    GuardsWrites,
+    Transfer,
+}
+
 impl Lease {
+    /// Returns whether the token may pass to the next waiter of the client. From then on it guards no write.
+    pub(crate) fn reserve_for_transfer(&self) -> bool {
+        self.reserve_token(TokenUse::Transfer)
+    }
+
+    fn reserve_token(&self, wanted: TokenUse) -> bool {
+        *self.lock().usage.token_use.get_or_insert(wanted) == wanted
+    }
+
     /// Returns the permits that the holder has now. The token has those of the grant.
     pub(crate) fn permits(&self) -> Option<Permits> {
         if self.lock().usage.is_downgraded { Some(Permits::READ) } else { self.token().permits() }
@@ -59,7 +80,7 @@ impl Lease {
         self.lock().usage.is_of_quorum = true;
     }
 
-    /// Returns the condition of a write that needs this lease.
+    /// Returns the condition of a write that needs this lease, which is never transferred afterwards.
     ///
     /// # Errors
     /// [`ConfigError::UnfitGuard`]. [`Error::Lost`] if the lease has ended: the server may keep its token, as for `min_hold`.
@@ -73,7 +94,11 @@ impl Lease {
         }
         match self.state().loss_after(None) {
             Some(reason) => Err(Error::Lost { key, reason }),
-            None => Ok(Guard { key, token: self.token().clone() }),
+            None if self.reserve_token(TokenUse::GuardsWrites) => {
+                Ok(Guard { key, token: self.token().clone() })
+            }
+            // Another thread is ending the guard.
+            None => Err(Error::Lost { key, reason: LossReason::HeldByOther }),
         }
     }
 

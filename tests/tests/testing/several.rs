@@ -35,3 +35,24 @@ async fn fault_of_one_value_meets_the_whole_commit() {
     store.inject(Fault::conflict().always());
     assert!(matches!(update().await, Err(Error::Exhausted { attempts: 3, .. })));
 }
+
+/// A late write with the token would otherwise be committed while the next holder is at work.
+#[tokio::test]
+async fn lease_that_guarded_a_write_is_not_transferred() {
+    for is_guard in [false, true] {
+        let store = TestStore::new();
+        let (client, lock) = (store.client(), store.client().lock("lock"));
+        let first = lock.acquire().await.unwrap();
+        let waiting = tokio::spawn(async move { lock.acquire().await });
+        store.advance(secs(0)).await;
+        if is_guard {
+            let value = client.versioned::<u32>("value").default(0).guarded_by(first.lease());
+            value.update(|_| Ok::<_, Error>(())).await.unwrap();
+        }
+        let token = first.lease().token().clone();
+        drop(first);
+        store.advance(secs(1)).await;
+        let second = waiting.await.unwrap().unwrap();
+        assert_eq!(*second.lease().token() == token, !is_guard, "others are transferred");
+    }
+}

@@ -42,7 +42,8 @@ impl<R: Clone> LeaseManager<R> {
             && lease.token().permits().is_none()
             && tenure.transfers < MAX_TRANSFERS
             && now.since(tenure.since) < MAX_TENURE
-            && now + ttl.as_duration() / 2 < lease.valid_until();
+            && now + ttl.as_duration() / 2 < lease.valid_until()
+            && lease.reserve_for_transfer();
         if !may_transfer || lease.update(now, &mut self.notices) != LeaseState::Held {
             return false;
         }
