@@ -19,6 +19,7 @@ use time::duration;
 const EXIT_CODES: &str = "Exit codes:
     0  done; for `run`, the command's own exit code instead
     1  `doctor` has found a warning or worse
+  122  `run --once`: the outcome of an earlier run is unknown
   123  `run`: the lock was lost, and the command was ended
   124  `run`: the lock was not free in time
   125  tairlock itself failed: wrong arguments, or a server that cannot be reached
@@ -105,6 +106,18 @@ pub(crate) struct RunArguments {
     /// The exit code if the lock is busy.
     #[arg(long, short = 'E', value_name = "CODE", default_value_t = exit_code::BUSY, conflicts_with = "skip")]
     pub(crate) busy_code: u8,
+
+    /// Runs the command until it has succeeded once for this key; later calls do nothing, and succeed.
+    #[arg(long, conflicts_with_all = ["kind", "min_hold"])]
+    pub(crate) once: bool,
+
+    /// How long `--once` remembers a success.
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = duration, requires = "once")]
+    pub(crate) keep: Duration,
+
+    /// Runs the command of `--once` again if an earlier run was ended, and may have done the work.
+    #[arg(long, requires = "once")]
+    pub(crate) rerun_unknown: bool,
 
     /// Holds a read/write lock as one of its readers.
     #[arg(long, short = 's', alias = "shared", group = "kind")]

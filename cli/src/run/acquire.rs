@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use tairlock::{Client, Error, Holder, Lock, LockGuard};
+use tairlock::{Client, Error, Holder, Lock, Once};
 use tokio::time::{sleep, timeout};
 
+use super::turn::Turn;
 use crate::{
     arguments::{FOREVER, RunArguments, TargetArguments},
     deployment,
@@ -39,17 +40,18 @@ pub(super) async fn connect(target: &TargetArguments, wait: Duration) -> anyhow:
     }
 }
 
-/// Waits for the lock until `--wait` after `began`, and names its holder if that takes long.
-pub(super) async fn acquire(
+/// Waits for the lock until `--wait` after `began`, and names its holder if that takes long. See [`Turn::take`].
+pub(super) async fn acquire<'a>(
     arguments: &RunArguments,
     client: &Client,
+    once: Option<&'a Once<()>>,
     began: Instant,
-) -> Result<LockGuard, Error> {
+) -> Result<Option<Turn<'a>>, Error> {
     let lock = lock(arguments, client).wait(match arguments.wait {
         FOREVER => Duration::MAX,
         wait => wait.saturating_sub(began.elapsed()),
     });
-    let mut acquiring = std::pin::pin!(lock.acquire());
+    let mut acquiring = std::pin::pin!(Turn::take(&lock, once));
     if let Ok(acquired) = timeout(QUIET, acquiring.as_mut()).await {
         return acquired;
     }

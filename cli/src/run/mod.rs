@@ -10,6 +10,7 @@ mod processes;
 mod protocol;
 mod signals;
 mod supervisor;
+mod turn;
 mod watchdog;
 mod witness;
 
@@ -24,13 +25,13 @@ use signal_hook::{
     consts::{SIGINT, SIGPIPE},
     low_level::{emulate_default_handler, signal_name},
 };
-use tairlock::{Client, LockGuard};
+use tairlock::{Client, Error};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
     arguments::{RunArguments, TargetArguments},
     exit_code,
-    output::{eprint, eprint_json, key_field, millis, report, shown, with_flags},
+    output::{eprint, eprint_json, key_field, millis, report, shown},
 };
 use acquire::{acquire, connect, report_busy};
 pub(crate) use launcher::launch;
@@ -44,7 +45,7 @@ pub(crate) use witness::witness;
 #[derive(Debug, Default, Serialize)]
 struct Record {
     key: String,
-    /// `exited`, `lost`, `busy`, `skipped` or `interrupted`.
+    /// `exited`, `lost`, `busy`, `skipped` or `interrupted`; with `--once` also `done` or `unknown`.
     outcome: &'static str,
     exit_code: u8,
     /// The signal that ended the command or the wait.
@@ -112,13 +113,23 @@ async fn run_locked(
     began: Instant,
     signals: &mut Signals,
 ) -> anyhow::Result<Record> {
+    let once = turn::once(arguments, client);
     let acquired = tokio::select! {
-        acquired = acquire(arguments, client, began) => acquired,
+        acquired = acquire(arguments, client, once.as_ref(), began) => acquired,
         signal = signals.next() => return Ok(Record::interrupted(arguments, signal, began.elapsed())),
     };
     let waited = began.elapsed();
-    let guard = match acquired {
-        Ok(guard) => guard,
+    let turn = match acquired {
+        Ok(Some(turn)) => turn,
+        Ok(None) => return Ok(Record::new(arguments, "done", 0, waited)),
+        Err(Error::OutcomeUnknown { .. }) => {
+            let key = shown(arguments.key.as_encoded_bytes());
+            report(&format!(
+                "the outcome of \"{key}\" is unknown: an earlier run began, and did not end by itself; find out what it did, \
+                 and pass --rerun-unknown to run it again"
+            ));
+            return Ok(Record::new(arguments, "unknown", exit_code::UNKNOWN, waited));
+        }
         Err(error) if error.is_busy() => {
             report_busy(arguments, client, waited).await;
             return Ok(match arguments.skip {
@@ -129,7 +140,10 @@ async fn run_locked(
         Err(error) => return Err(error.into()),
     };
     let granted = Instant::now();
-    let record = match Supervisor::start(guard.lease(), arguments)?.wait(signals).await? {
+    let end = Supervisor::start(turn.guard().lease(), arguments)?.wait(signals).await?;
+    let (fence, held_ms) = (turn.guard().fence(), Some(millis(granted.elapsed())));
+    turn.finish(&end).await;
+    let record = match end {
         End::Exited(outcome) => {
             report_exit(&outcome, signals);
             let Outcome { code, signal, ended, .. } = outcome;
@@ -142,8 +156,6 @@ async fn run_locked(
             Record { reason, ..Record::new(arguments, "lost", exit_code::LOST, waited) }
         }
     };
-    let (fence, held_ms) = (guard.fence(), Some(millis(granted.elapsed())));
-    release(guard).await;
     Ok(Record { fence, held_ms, ..record })
 }
 
@@ -158,12 +170,5 @@ fn report_exit(outcome: &Outcome, signals: &Signals) {
         let remedy = if outcome.signal.is_none() { "; --linger gives them more time" } else { "" };
         let names = outcome.ended.join(", ");
         report(&format!("ended the processes that the command left behind: {names}{remedy}"));
-    }
-}
-
-/// Releases the lock. The command has ended, so a failure costs others no more than the rest of the TTL.
-async fn release(guard: LockGuard) {
-    if let Err(error) = guard.release().await {
-        report(&with_flags(&error));
     }
 }

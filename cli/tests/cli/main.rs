@@ -7,6 +7,7 @@ mod documented;
 mod fixtures;
 mod formats;
 mod input;
+mod once;
 mod run;
 mod secrets;
 mod terminal;

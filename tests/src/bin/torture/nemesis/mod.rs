@@ -114,7 +114,12 @@ impl Nemesis {
     }
 
     /// `max_gap` is the longest time between two faults, in milliseconds.
-    fn run_with(&mut self, faults: &[Inject], max_gap: u64, trouble: Duration) -> Result<(), Error> {
+    fn run_with(
+        &mut self,
+        faults: &[Inject],
+        max_gap: u64,
+        trouble: Duration,
+    ) -> Result<(), Error> {
         let end = now() + span(trouble);
         while now() < end {
             self.repair_due(now())?;

@@ -1,0 +1,73 @@
+//! [`Turn`]: the right to run the command, which is the lock and, with `--once`, the record of the run.
+
+use tairlock::{
+    __private::{Run, Start},
+    Client, Codec, Error, Lock, LockGuard, Once,
+};
+
+use super::supervisor::End;
+use crate::{
+    arguments::RunArguments,
+    exit_code,
+    output::{report, with_flags},
+};
+
+/// The result of a command is that it has succeeded. It is stored as JSON stores `()`, so a program can share the key.
+const SUCCESS: Codec<()> = Codec::new("a success", |()| Ok(b"null".to_vec()), |_| Ok(()));
+
+/// The right to run the command.
+#[derive(Debug)]
+pub(super) enum Turn<'a> {
+    Locked(LockGuard),
+    Once(Run<'a, ()>),
+}
+
+/// Returns the work of `--once`, if that is given.
+pub(super) fn once(arguments: &RunArguments, client: &Client) -> Option<Once<()>> {
+    arguments.once.then(|| {
+        let once = client.once_with(arguments.key.as_encoded_bytes(), SUCCESS);
+        once.keep(arguments.keep).rerun_unknown(arguments.rerun_unknown)
+    })
+}
+
+impl<'a> Turn<'a> {
+    /// Waits for `lock`. Returns `None` if the command of `once` has already succeeded.
+    pub(super) async fn take(
+        lock: &Lock,
+        once: Option<&'a Once<()>>,
+    ) -> Result<Option<Self>, Error> {
+        let Some(once) = once else { return Ok(Some(Self::Locked(lock.acquire().await?))) };
+        Ok(match once.start(lock).await? {
+            Start::Stored(()) => None,
+            Start::Begun(run) => Some(Self::Once(run)),
+        })
+    }
+
+    pub(super) const fn guard(&self) -> &LockGuard {
+        match self {
+            Self::Locked(guard) => guard,
+            Self::Once(run) => run.guard(),
+        }
+    }
+
+    /// Records the `end` of the command, and releases the lock. A failure changes no exit code, because the command has ended.
+    pub(super) async fn finish(self, end: &End) {
+        let finished = match self {
+            Self::Locked(guard) => guard.release().await.map(drop).map_err(Some),
+            Self::Once(run) => {
+                let code = match end {
+                    End::Exited(outcome) => Some(outcome.code),
+                    End::Lost(_) => None,
+                };
+                // A command that was ended had no say. A shell reports that of its own child by a code from 128 on.
+                if code.is_none_or(|code| code >= exit_code::SIGNAL) {
+                    run.attempt().mark_unknown();
+                }
+                run.finish(if code == Some(0) { Ok(()) } else { Err(None) }).await
+            }
+        };
+        if let Err(Some(error)) = finished {
+            report(&with_flags(&error));
+        }
+    }
+}
