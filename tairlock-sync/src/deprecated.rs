@@ -9,17 +9,12 @@ mod quorum {
     use std::sync::Arc;
 
     use tairlock_core::{
-        deprecated::{EMBEDDED, quorum_of},
+        deprecated::quorum_of,
+        driver::{backend::Backend, memory::MemoryBackend, quorum::QuorumBackend},
         memory::SharedStore,
     };
 
-    use crate::{
-        ClientBuilder, ConfigError,
-        backend::{
-            memory,
-            quorum::{self, Member},
-        },
-    };
+    use crate::{ClientBuilder, ConfigError};
 
     #[doc(hidden)]
     impl ClientBuilder {
@@ -32,11 +27,9 @@ mod quorum {
                     return Err(ConfigError::Builder("a client in memory has no pool"));
                 }
                 let quorum = quorum_of(&stores, context.quorum_size)?;
-                let member = |store| Member {
-                    backend: memory::backend(store),
-                    address: EMBEDDED.to_owned(),
-                };
-                Ok(quorum::backend(stores.into_iter().map(member).collect(), quorum))
+                let member = |store| Arc::new(MemoryBackend::new(store)) as Arc<dyn Backend>;
+                let members = stores.into_iter().map(member).collect();
+                Ok(Arc::new(QuorumBackend::new(members, quorum, Arc::clone(&context.io))))
             }))
         }
     }

@@ -90,6 +90,8 @@ mod driver;
 mod election;
 mod io;
 mod lock;
+#[cfg(feature = "redis")]
+mod network;
 mod once;
 mod value;
 

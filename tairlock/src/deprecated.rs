@@ -8,12 +8,13 @@ tairlock_core::__deprecated_methods!(ClientBuilder, Versioned);
 mod quorum {
     use std::sync::Arc;
 
-    use tairlock_core::{deprecated::quorum_of, memory::SharedStore};
-
-    use crate::{
-        ClientBuilder,
-        backend::{Backend, memory::MemoryBackend, quorum::QuorumBackend},
+    use tairlock_core::{
+        deprecated::quorum_of,
+        driver::{backend::Backend, memory::MemoryBackend, quorum::QuorumBackend},
+        memory::SharedStore,
     };
+
+    use crate::{ClientBuilder, runtime::AsyncIo};
 
     #[doc(hidden)]
     impl ClientBuilder {
@@ -24,7 +25,11 @@ mod quorum {
             self.with_target(Box::new(|context| {
                 let quorum = quorum_of(&stores, context.quorum_size)?;
                 let member = |store| Arc::new(MemoryBackend::new(store)) as Arc<dyn Backend>;
-                Ok(Arc::new(QuorumBackend::new(stores.into_iter().map(member).collect(), quorum)))
+                Ok(Arc::new(QuorumBackend::new(
+                    stores.into_iter().map(member).collect(),
+                    quorum,
+                    Arc::new(AsyncIo),
+                )))
             }))
         }
     }

@@ -110,6 +110,8 @@ mod deprecated;
 mod driver;
 mod election;
 mod lock;
+#[cfg(feature = "redis")]
+mod network;
 mod once;
 mod runtime;
 mod value;

@@ -5,6 +5,7 @@ use std::{fmt::Debug, future::poll_fn, pin::pin, sync::Arc, task::Poll, time::Du
 use super::io::BoxFuture;
 use crate::{
     BackendError, BackendErrorKind, Confirm, Key,
+    dialect::{Batch, Reply},
     doctor::Examination,
     op::{Op, PubSubChannel, Response},
     proto::{Address, OnInvalidation},
@@ -19,6 +20,31 @@ pub enum ConnectionRole {
     Commands,
     /// Renewals, and releases in place of guards: user code cannot exhaust or block it.
     Background,
+    /// Grants that replicas acknowledge. The wait for them blocks a connection.
+    ConfirmedCommands,
+    /// Renewals that replicas acknowledge.
+    ConfirmedBackground,
+}
+
+impl ConnectionRole {
+    /// Returns the role of the connection that carries `op` for this one.
+    #[must_use]
+    pub const fn of(self, op: &Op) -> Self {
+        match (self, op) {
+            (Self::Commands, Op::Confirmed(_)) => Self::ConfirmedCommands,
+            (Self::Background, Op::Confirmed(_)) => Self::ConfirmedBackground,
+            _ => self,
+        }
+    }
+}
+
+/// The options of one operation on a connection.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Call {
+    /// Whether `ASKING` is sent before each command.
+    pub ask: bool,
+    /// Whether the task has other requests under way, so that this one must not block the thread.
+    pub is_concurrent: bool,
 }
 
 /// The factory of connections to one deployment: a server, a cluster, a sentinel group, or a quorum.
@@ -81,7 +107,7 @@ pub trait Backend: Debug + Send + Sync {
     fn address(&self) -> String;
 }
 
-/// A connection that many callers share. Operations arrive in the order in which they are sent.
+/// A connection that many callers share, or a pool that acts as one.
 pub trait Connection: Debug + Send + Sync {
     /// Sends `op`, and waits for its response for at most `timeout`.
     fn execute<'a>(
@@ -90,9 +116,35 @@ pub trait Connection: Debug + Send + Sync {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, BackendError>>;
 
-    /// Returns the run id of the server, if the backend was told to find it out.
-    fn server_id(&self) -> Option<&str> {
-        None
+    /// As [`Connection::execute`], with options.
+    fn call<'a>(
+        &'a self,
+        op: &'a Op,
+        _call: Call,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Response, BackendError>> {
+        self.execute(op, timeout)
+    }
+
+    /// Sends commands that are no operation, and returns a reply for each.
+    fn send_batch(
+        &self,
+        _batch: Batch,
+        _timeout: Duration,
+    ) -> BoxFuture<'_, Result<Vec<Reply>, BackendError>> {
+        let text = "the connection leads to no single server";
+        Box::pin(std::future::ready(Err(BackendError::new(BackendErrorKind::Unsupported, text))))
+    }
+
+    /// Returns whether later callers must use another connection.
+    fn is_broken(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the server executes all operations in the order in which they were sent, also those of callers that
+    /// have left.
+    fn keeps_order(&self) -> bool {
+        true
     }
 
     /// Returns whether the connection remembers its caller's operations, so that every operation of one acquire
@@ -115,7 +167,7 @@ pub async fn execute(
     if let Some(response) = backend.respond_now(op) {
         return response;
     }
-    let connecting = connection(backend, role, op.connect_timeout(timeout));
+    let connecting = connection(backend, role.of(op), op.connect_timeout(timeout));
     let (connection, remaining) = measured(connecting, timeout).await;
     connection?.execute(op, remaining).await
 }

@@ -16,13 +16,13 @@ use crate::{
 };
 
 /// A [`SharedStore`], which is always reachable and responds at once.
-pub struct MemoryBackend(Arc<SharedStore>);
+pub struct MemoryBackend(Arc<SharedStore>, SharedConnection);
 
 impl MemoryBackend {
     /// Creates the backend of `store`.
     #[must_use]
-    pub const fn new(store: Arc<SharedStore>) -> Self {
-        Self(store)
+    pub fn new(store: Arc<SharedStore>) -> Self {
+        Self(Arc::clone(&store), Arc::new(MemoryConnection(store)))
     }
 }
 
@@ -32,8 +32,11 @@ impl Backend for MemoryBackend {
         _role: ConnectionRole,
         _timeout: Duration,
     ) -> BoxFuture<'_, Result<SharedConnection, BackendError>> {
-        let connection: SharedConnection = Arc::new(MemoryConnection(Arc::clone(&self.0)));
-        Box::pin(std::future::ready(Ok(connection)))
+        Box::pin(std::future::ready(Ok(Arc::clone(&self.1))))
+    }
+
+    fn open_connection(&self, _role: ConnectionRole) -> Option<SharedConnection> {
+        Some(Arc::clone(&self.1))
     }
 
     fn respond_now(&self, op: &Op) -> Option<Result<Response, BackendError>> {

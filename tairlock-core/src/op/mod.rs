@@ -198,6 +198,18 @@ impl Op {
         }
     }
 
+    /// Returns the number of keys that the operation is for.
+    #[must_use]
+    pub fn key_count(&self) -> usize {
+        match self {
+            Self::Confirmed(confirmed) => confirmed.op.key_count(),
+            Self::AcquireBatch(ops) | Self::ReleaseBatch(ops) => ops.len(),
+            Self::RenewBatch(renewals) => renewals.len(),
+            Self::InspectBatch(keys) => keys.len(),
+            _ => 1,
+        }
+    }
+
     /// Returns the operation's key; `None` for a batch, which has several.
     #[must_use]
     pub const fn key(&self) -> Option<&Key> {

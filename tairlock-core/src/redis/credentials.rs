@@ -1,6 +1,6 @@
 //! [`Credentials`]: a user name and a password, as a callback returns them.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 /// A password or a token, and its user, as the callback of `ClientBuilder::credentials` returns them.
 ///
@@ -14,18 +14,26 @@ use std::fmt;
 pub struct Credentials {
     pub(super) user: Option<String>,
     pub(super) password: String,
+    pub(super) lifetime: Option<Duration>,
 }
 
 impl Credentials {
     /// Creates the credentials of the URL's user, or of the default user. Line breaks at the end of `password` are removed,
     /// because files and programs add them.
     pub fn new(password: impl AsRef<str>) -> Self {
-        Self { user: None, password: without_line_break(password.as_ref()) }
+        Self { user: None, password: without_line_break(password.as_ref()), lifetime: None }
     }
 
     /// Sets the user, in place of the URL's. Line breaks at the end are removed.
     pub fn user(self, user: impl AsRef<str>) -> Self {
         Self { user: Some(without_line_break(user.as_ref())), ..self }
+    }
+
+    /// Sets the time from now on for which the server accepts the password. Defaults to no end.
+    ///
+    /// After half of it, the client calls the callback again, and each open connection logs in anew before its next command.
+    pub fn expires_in(self, lifetime: Duration) -> Self {
+        Self { lifetime: Some(lifetime), ..self }
     }
 }
 

@@ -1,30 +1,50 @@
 //! [`Access`] and [`Login`]: the passwords and certificates that change while a client lives.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
 
-use redis::{Client, ConnectionAddr};
+use redis::{Client, ConnectionAddr, RedisResult};
 
 use super::{
     REJECTED, address,
     callback::{Callback, CallbackError, Function},
     connect_error,
     credentials::Credentials,
+    with_address,
 };
-use crate::{BackendError, BackendErrorKind, driver::Io, time};
+use crate::{
+    BackendError, BackendErrorKind, ConfigError,
+    dialect::{self, Batch},
+    driver::{Io, finished, timeout},
+    proto::Address,
+    time::{self, Timestamp},
+};
 
-/// The callbacks of a client, as its builder sets them.
+/// The pause between two attempts of a connection to get newer credentials: a tenth of their lifetime, within these limits.
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+
+type AddressMap = Arc<dyn Fn(&str, u16) -> (String, u16) + Send + Sync>;
+
+/// The ways to reach a client's servers and to log in, as its builder sets them.
 #[derive(Clone, Default)]
 pub struct Access {
-    credentials: Option<Function<Credentials>>,
-    sentinel_credentials: Option<Function<Credentials>>,
+    credentials: Option<Function<Issued>>,
+    sentinel_credentials: Option<Function<Issued>>,
     /// Only a [`Client`] can carry parsed certificates. Its other settings are ignored.
     certificates: Option<Function<Client>>,
+    address_map: Option<AddressMap>,
+    tls_name: Option<String>,
 }
 
-fn function<T, E: Into<CallbackError>>(
-    callback: impl Fn(&str) -> Result<T, E> + Send + Sync + 'static,
-) -> Function<T> {
-    Arc::new(move |address| callback(address).map_err(Into::into))
+fn function<E: Into<CallbackError>>(
+    callback: impl Fn(&str) -> Result<Credentials, E> + Send + Sync + 'static,
+) -> Function<Issued> {
+    Arc::new(move |address| {
+        let (asked_at, credentials) = (time::now(), callback(address).map_err(Into::into)?);
+        let due =
+            credentials.lifetime.map_or(Timestamp::NEVER, |it| asked_at + (it / 2).max(MIN_PAUSE));
+        Ok(Issued { credentials, address: address.into(), asked_at, due })
+    })
 }
 
 impl Access {
@@ -52,6 +72,58 @@ impl Access {
         self.certificates = Some(Arc::new(callback));
     }
 
+    /// Sets the map from the addresses that servers announce to those that the client connects to.
+    pub fn set_address_map(
+        &mut self,
+        map: impl Fn(&str, u16) -> (String, u16) + Send + Sync + 'static,
+    ) {
+        self.address_map = Some(Arc::new(map));
+    }
+
+    /// Sets the name in the certificates of servers that are announced by their IP addresses.
+    pub fn set_tls_name(&mut self, name: &str) {
+        self.tls_name = Some(name.trim().to_owned());
+    }
+
+    /// Checks that each option has an effect on one of `clients`, which are all that the client connects by.
+    pub(crate) fn check<'a>(
+        &self,
+        clients: impl IntoIterator<Item = &'a Client>,
+    ) -> Result<(), ConfigError> {
+        let has_tls: Vec<bool> = clients.into_iter().map(has_tls).collect();
+        let is_host = |name: &String| {
+            !name.is_empty() && name.chars().all(|it| it.is_alphanumeric() || "-._".contains(it))
+        };
+        Err(ConfigError::Builder(if self.credentials.is_some() && has_tls.is_empty() {
+            "`credentials` cannot log in a connection or a pool of the caller's; call `url`"
+        } else if (self.certificates.is_some() || self.tls_name.is_some())
+            && !has_tls.contains(&true)
+        {
+            "`certificates` and `tls_name` need an address with TLS; write `rediss://`"
+        } else if !self.tls_name.iter().all(is_host) {
+            "`tls_name` takes the name of a host, without a scheme, a port or a wildcard"
+        } else {
+            return Ok(());
+        }))
+    }
+
+    /// Returns the client for a server that was `announced`, with the other settings of `template`. If its host is only the
+    /// name in the server's certificate, also returns the IP address to connect to.
+    pub(crate) fn reach(
+        &self,
+        template: &Client,
+        announced: &Address,
+    ) -> RedisResult<(Client, Option<IpAddr>)> {
+        let (host, port) = match &self.address_map {
+            Some(map) => map(&announced.host, announced.port),
+            None => (announced.host.to_string(), announced.port),
+        };
+        let name = self.tls_name.as_deref().filter(|_| has_tls(template));
+        let (host, ip) =
+            name.zip(host.parse().ok()).map_or((&*host, None), |(name, ip)| (name, Some(ip)));
+        Ok((with_address(template, &Address::new(host, port))?, ip))
+    }
+
     /// Returns the login to one server.
     #[must_use]
     pub fn login(&self) -> Login {
@@ -63,7 +135,7 @@ impl Access {
         self.login_by("sentinel_credentials", self.sentinel_credentials.as_ref())
     }
 
-    fn login_by(&self, name: &'static str, credentials: Option<&Function<Credentials>>) -> Login {
+    fn login_by(&self, name: &'static str, credentials: Option<&Function<Issued>>) -> Login {
         Login {
             credentials: credentials.map(|function| Callback::new(name, function)),
             certificates: self.certificates.as_ref().map(|it| Callback::new("certificates", it)),
@@ -77,9 +149,46 @@ impl fmt::Debug for Access {
     }
 }
 
+/// Credentials, as one call of the callback has returned them.
+#[derive(Clone, Debug)]
+pub struct Issued {
+    credentials: Credentials,
+    /// The server that they are for.
+    address: Arc<str>,
+    asked_at: Timestamp,
+    /// The time from which a connection looks for newer ones.
+    due: Timestamp,
+}
+
+impl Issued {
+    pub(crate) const fn expires(&self) -> bool {
+        self.credentials.lifetime.is_some()
+    }
+
+    /// Returns them if the caller is to look for newer ones. The connection's other callers go on meanwhile.
+    pub(crate) fn take_due(&mut self, now: Timestamp) -> Option<Self> {
+        let lifetime = self.credentials.lifetime.filter(|_| now >= self.due)?;
+        self.due = now + (lifetime / 10).clamp(MIN_PAUSE, MAX_PAUSE);
+        Some(self.clone())
+    }
+
+    /// Returns the command that logs a connection in which has used `last`; `None` if the credentials are the same.
+    pub(crate) fn login_after(&self, last: &Self) -> Option<Batch> {
+        let Credentials { user, password, .. } = &self.credentials;
+        let is_same = *user == last.credentials.user && *password == last.credentials.password;
+        (!is_same).then(|| dialect::login(user.as_deref(), password))
+    }
+
+    /// Sets the user, unless the callback has named one.
+    fn or_user(mut self, user: Option<&str>) -> Self {
+        self.credentials.user = self.credentials.user.or_else(|| user.map(Into::into));
+        self
+    }
+}
+
 /// The credentials and certificates for one server.
 pub struct Login {
-    credentials: Option<Arc<Callback<Credentials>>>,
+    credentials: Option<Arc<Callback<Issued>>>,
     certificates: Option<Arc<Callback<Client>>>,
 }
 
@@ -93,16 +202,38 @@ impl Login {
         io: &dyn Io,
         client: &Client,
         limit: Duration,
-    ) -> Result<Client, BackendError> {
+    ) -> Result<(Client, Option<Issued>), BackendError> {
         let (address, deadline) = (address(client.get_connection_info()), time::now() + limit);
         let (mut credentials, mut certificates) = (None, None);
         if let Some(callback) = &self.credentials {
-            credentials = Some(callback.get(io, &address, limit).await?);
+            let user = client.get_connection_info().redis_settings().username();
+            credentials = Some(callback.get(io, &address, limit).await?.or_user(user));
         }
         if let Some(callback) = self.certificates_of(client) {
             certificates = Some(callback.get(io, &address, deadline.since(time::now())).await?);
         }
-        with_secrets(client, credentials.as_ref(), certificates.as_ref())
+        Ok((with_secrets(client, credentials.as_ref(), certificates.as_ref())?, credentials))
+    }
+
+    /// Returns newer credentials than `current`, if another connection has got some, or the callback does within `limit`.
+    pub(crate) async fn renew(
+        &self,
+        io: &dyn Io,
+        current: &Issued,
+        limit: Duration,
+    ) -> Option<Issued> {
+        let callback = self.credentials.as_ref()?;
+        let newer = || callback.last_value().filter(|last| last.asked_at > current.asked_at);
+        if newer().is_none_or(|last| last.due <= time::now()) {
+            timeout(io, limit, finished(&callback.start(&current.address))).await;
+        }
+        Some(newer()?.or_user(current.credentials.user.as_deref()))
+    }
+
+    /// Returns whether `error` may end with the next credentials of the callback.
+    pub(crate) fn may_cure(&self, error: &BackendError) -> bool {
+        error.kind() == BackendErrorKind::Auth
+            && self.credentials.as_ref().is_some_and(|it| it.last_value().is_some())
     }
 
     /// As [`Login::client`], with the callbacks on this thread.
@@ -143,12 +274,12 @@ fn has_tls(client: &Client) -> bool {
 
 fn with_secrets(
     client: &Client,
-    credentials: Option<&Credentials>,
+    issued: Option<&Issued>,
     certificates: Option<&Client>,
 ) -> Result<Client, BackendError> {
     let info = client.get_connection_info().clone();
     let (mut addr, mut settings) = (info.addr().clone(), info.redis_settings().clone());
-    if let Some(Credentials { user, password, .. }) = credentials {
+    if let Some(Credentials { user, password, .. }) = issued.map(|it| &it.credentials) {
         settings = settings.set_password(password);
         if let Some(user) = user {
             settings = settings.set_username(user);

@@ -20,7 +20,7 @@ pub use endpoints::{
     address_of, cluster, master_name, open_all, sentinel_master, sentinels, validate_seeds,
     with_address,
 };
-pub use login::{Access, Login};
+pub use login::{Access, Issued, Login};
 use redis::{
     Cmd, ErrorKind, Pipeline, ProtocolVersion, PushKind, RedisError, RedisWrite, ServerError, Value,
 };

@@ -109,27 +109,6 @@ impl SentinelWatch {
             }
         }
     }
-
-    /// As [`SentinelWatch::primary`], but blocks the thread, for at most `timeout`.
-    ///
-    /// # Errors
-    /// The same, and [`BackendErrorKind::Unreachable`] after `timeout`.
-    pub fn wait_primary(&self, timeout: Duration) -> Result<Address, BackendError> {
-        self.0.needed.notify(usize::MAX);
-        let deadline = time::now() + timeout;
-        loop {
-            match self.0.lookup() {
-                (PrimaryLookup::Ready(primary), _) => return primary,
-                (PrimaryLookup::Wait(until), reported) if time::now() < deadline => {
-                    reported.wait_timeout(until.min(deadline).since(time::now()));
-                }
-                (PrimaryLookup::Wait(_), _) => {
-                    let text = format!("no sentinel replied within {timeout:?}");
-                    return Err(BackendError::new(BackendErrorKind::Unreachable, text));
-                }
-            }
-        }
-    }
 }
 
 impl Shared {
@@ -163,7 +142,13 @@ impl Shared {
             let watched = login.client_blocking(sentinel).and_then(|sentinel| {
                 let failed = |error| login.explain(self.error(&error, &address));
                 let mut questions = self.connect(&sentinel).map_err(failed)?;
-                self.ask(index, &mut questions, &address).map_err(failed)?;
+                match self.ask(index, &mut questions, &address) {
+                    // It is reported already.
+                    Err(error) if error.kind() == redis::ErrorKind::AuthenticationFailed => {
+                        return Ok(());
+                    }
+                    asked => asked.map_err(failed)?,
+                }
                 // A connection that breaks later is no failure of the sentinel, unless the next one cannot be opened.
                 _ = self.follow(index, questions, &sentinel, &address);
                 Ok(())
@@ -218,7 +203,13 @@ impl Shared {
         let failed = |error: BackendError| {
             BackendError::new(error.kind(), error.to_string()).with_address(address)
         };
-        self.report(index, dialect::parse_primary(replies).map_err(failed), asked_at);
+        let report = dialect::parse_primary(replies).map_err(failed);
+        let is_logged_out = report.as_ref().is_err_and(|it| it.kind() == BackendErrorKind::Auth);
+        self.report(index, report, asked_at);
+        if is_logged_out {
+            // The next connection asks for new credentials.
+            return Err((redis::ErrorKind::AuthenticationFailed, "the login has ended").into());
+        }
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use event_listener::{Event, Listener};
+use event_listener::Event;
 use redis::{Client, Connection, ConnectionLike, PubSub, RedisResult, Value};
 
 use super::{address, connect_error, on_invalidated, on_message, pipeline, reply, resp2};
@@ -91,20 +91,6 @@ impl InvalidationSubscriber {
                 return result;
             }
             opened.await;
-        }
-    }
-
-    /// Returns the same as [`InvalidationSubscriber::opened`], but blocks the thread.
-    ///
-    /// # Errors
-    /// The error if the connection could not be opened.
-    pub fn wait_opened(&self) -> Result<Subscribed, BackendError> {
-        loop {
-            let opened = self.0.opened_event.listen();
-            if let Some(result) = self.0.opened() {
-                return result;
-            }
-            opened.wait();
         }
     }
 }

@@ -4,14 +4,21 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use tairlock_core::{
     client::config::{ClientConfig, ClientOptions},
+    driver::{Io, backend::Backend, memory::MemoryBackend},
     memory::SharedStore,
     options::{CommandSet, WaitMode},
 };
 
+#[cfg(feature = "redis")]
+use crate::network::user_pool::UserPool;
 use crate::{
     Client, ConfigError, Confirm, Error, IntoLabel, Operation,
-    backend::{Backend, SharedConnection, memory},
+    io::{BlockingIo, block_on},
 };
+
+/// There is no pool without the feature `redis`.
+#[cfg(not(feature = "redis"))]
+type UserPool = std::convert::Infallible;
 
 /// The largest `pool_size`. r2d2 reserves memory for all connections at once.
 const MAX_POOL_SIZE: usize = 1_000_000;
@@ -33,8 +40,9 @@ const MAX_POOL_SIZE: usize = 1_000_000;
 #[must_use = "a builder does nothing before `build`"]
 pub struct ClientBuilder {
     target: Option<BackendFactory>,
-    /// Creates the connection for commands over the caller's own pool.
-    pub(super) user_pool: Option<UserPoolFactory>,
+    pub(super) user_pool: Option<Arc<UserPool>>,
+    /// The target if the pool is the only one that is set.
+    pub(super) pool_target: Option<BackendFactory>,
     pub(super) target_set_twice: bool,
     pub(super) quorum_size: Option<usize>,
     pub(crate) is_quorum: bool,
@@ -46,10 +54,7 @@ pub struct ClientBuilder {
 
 /// Creates the backend when all options are set.
 pub(crate) type BackendFactory =
-    Box<dyn FnOnce(&BuildContext) -> Result<Backend, ConfigError> + Send + Sync>;
-
-/// Creates the connection over the caller's own pool when all options are set.
-pub(crate) type UserPoolFactory = Box<dyn FnOnce(&BuildContext) -> SharedConnection + Send + Sync>;
+    Box<dyn FnOnce(&BuildContext) -> Result<Arc<dyn Backend>, ConfigError> + Send + Sync>;
 
 /// The options of the client that its backend needs.
 pub(crate) struct BuildContext {
@@ -58,8 +63,8 @@ pub(crate) struct BuildContext {
     pub(crate) access: tairlock_core::redis::Access,
     pub(crate) pool_size: Option<u32>,
     pub(crate) quorum_size: Option<usize>,
-    /// The connection over the caller's own pool, if one was set.
-    pub(crate) user_pool: Option<SharedConnection>,
+    pub(crate) user_pool: Option<Arc<UserPool>>,
+    pub(crate) io: Arc<dyn Io>,
 }
 
 impl Client {
@@ -67,7 +72,8 @@ impl Client {
     /// machine. It shares nothing with any other client; its clones do.
     #[must_use]
     pub fn in_memory() -> Self {
-        Self::new(memory::backend(Arc::default()), ClientOptions::default())
+        let backend = Arc::new(MemoryBackend::new(Arc::default()));
+        Self::new(Arc::new(BlockingIo::default()), backend, ClientOptions::default())
     }
 
     /// Returns a builder, for options other than the defaults.
@@ -87,7 +93,7 @@ impl ClientBuilder {
     pub fn in_memory_with(self, store: Arc<SharedStore>) -> Self {
         self.with_target(Box::new(|context| match context.user_pool {
             Some(_) => Err(ConfigError::Builder("a client in memory has no pool")),
-            None => Ok(memory::backend(store)),
+            None => Ok(Arc::new(MemoryBackend::new(store))),
         }))
     }
 
@@ -104,8 +110,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets how long a command waits for its reply, and before that for a free connection of the pool; never more than
-    /// a third of the lock's TTL. Defaults to 1 s; more than a day counts as a day.
+    /// Sets how long a command waits for its reply; never more than a third of the lock's TTL. Defaults to 1 s; more than
+    /// a day counts as a day.
     pub const fn response_timeout(mut self, timeout: Duration) -> Self {
         self.config.timeouts.response = timeout;
         self
@@ -114,8 +120,7 @@ impl ClientBuilder {
     /// Sets how long it may take to connect, log in, and find out what the server can do. Defaults to 1 s; more than a
     /// day counts as a day.
     ///
-    /// The time to resolve the server's name does not count. If the name has several addresses, each of them has this
-    /// long until one answers.
+    /// All addresses of a name are tried at the same time. With TLS only the first that is not refused is.
     pub const fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.config.timeouts.connect = timeout;
         self
@@ -163,7 +168,8 @@ impl ClientBuilder {
     pub fn build(self) -> Result<Client, Error> {
         let client = self.client()?;
         let failed = |error| Error::Backend { key: None, operation: Operation::Connect, error };
-        client.inner().commands.ensure_connected().map_err(failed)?;
+        let inner = client.inner();
+        block_on(&inner.state.clock, inner.backend.ensure_connected()).map_err(failed)?;
         Ok(client)
     }
 
@@ -177,15 +183,16 @@ impl ClientBuilder {
         if self.target_set_twice {
             return Err(ConfigError::Builder("more than one server was set; set one"));
         }
-        let mut context = BuildContext {
+        let context = BuildContext {
             options: self.config.validate()?,
             pool_size: self.pool_size,
             quorum_size: self.quorum_size,
-            user_pool: None,
+            user_pool: self.user_pool,
+            io: Arc::new(BlockingIo::default()),
             #[cfg(feature = "redis")]
             access: self.access,
         };
-        match (context.pool_size, &self.user_pool) {
+        match (context.pool_size, &context.user_pool) {
             (Some(0), _) => return Err(ConfigError::Builder("a pool has at least 1 connection")),
             (Some(_), Some(_)) => {
                 return Err(ConfigError::Builder("`pool_size` is for a pool of the client's own"));
@@ -204,17 +211,13 @@ impl ClientBuilder {
                 "`quorum_size` was set without a quorum; call `.quorum(…)`",
             ));
         }
-        context.user_pool = self.user_pool.map(|pool| pool(&context));
-        let backend = match (self.target, &context.user_pool) {
-            (Some(target), _) => target(&context)?,
-            (None, Some(user_pool)) => Backend::of_one_connection(Arc::clone(user_pool)),
-            (None, None) => {
-                return Err(ConfigError::Builder(
-                    "no server was set; call `.url(…)` or `.in_memory()`",
-                ));
-            }
+        let Some(target) = self.target.or(self.pool_target) else {
+            return Err(ConfigError::Builder(
+                "no server was set; call `.url(…)` or `.in_memory()`",
+            ));
         };
-        Ok(Client::new(backend, context.options))
+        let backend = target(&context)?;
+        Ok(Client::new(context.io, backend, context.options))
     }
 }
 

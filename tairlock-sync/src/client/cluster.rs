@@ -1,10 +1,11 @@
 //! The builder's targets for a cluster.
 
-use tairlock_core::redis::{cluster, validate_seeds};
-
-use crate::{
-    ClientBuilder, ConfigError, backend::redis::cluster::ClusterBackend, client::connect::pool_size,
+use tairlock_core::{
+    driver::redis::target,
+    redis::{cluster, validate_seeds},
 };
+
+use crate::{ClientBuilder, ConfigError, client::connect::settings};
 
 /// Targets: a cluster.
 impl ClientBuilder {
@@ -47,16 +48,7 @@ impl ClientBuilder {
             if context.user_pool.is_some() {
                 return Err(ConfigError::Builder("a cluster has pools of its own"));
             }
-            let (detection, timeout) =
-                (context.options.detection(), context.options.timeouts.connect);
-            Ok(ClusterBackend::new(
-                &seeds?,
-                context.access.clone(),
-                detection,
-                timeout,
-                pool_size(context),
-            )
-            .into_backend())
+            target::cluster(&seeds?, settings(context))
         }))
     }
 }

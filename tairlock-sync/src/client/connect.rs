@@ -3,24 +3,18 @@
 use std::sync::Arc;
 
 use tairlock_core::{
-    proto::{Quorum, RedirectObstacle},
-    redis::{address, can_seed_cluster, check_distinct, open, open_all},
+    driver::redis::{Settings, target},
+    proto::RedirectObstacle,
+    redis::{open, open_all},
 };
 
 use crate::{
     Client, ClientBuilder, ConfigError, Error,
-    backend::{
-        Backend, SharedConnection,
-        quorum::{self, Member},
-        redis::{
-            connector::Connector,
-            idle::IdleConnections,
-            managed_pool::{ManagedPool, SingleConnection},
-            plain_url,
-            user_pool::{UserPool, check_same_database},
-        },
-    },
     client::builder::BuildContext,
+    network::{
+        BlockingNetwork,
+        user_pool::{UserPool, check_same_database},
+    },
 };
 
 /// The default of r2d2.
@@ -51,7 +45,7 @@ impl Client {
 impl ClientBuilder {
     /// Sets the target: the server at this URL; see [`Client::connect`].
     ///
-    /// `TCP_NODELAY` is on. A connection carries one command at a time, so there is nothing to gather: on loopback a
+    /// `TCP_NODELAY` is on. A connection carries one request at a time, so there is nothing to gather: on loopback a
     /// pair of acquire and release takes as long with it as without (41 µs at best). Between two hosts the end of a
     /// long batch of renewals does not wait for an acknowledgement.
     pub fn url(mut self, url: impl AsRef<str>) -> Self {
@@ -82,11 +76,9 @@ impl ClientBuilder {
     /// client takes a connection, and a silent server blocks the caller for as long as it is silent.
     pub fn pool(mut self, pool: r2d2::Pool<redis::Client>) -> Self {
         self.target_set_twice |= self.user_pool.is_some();
-        self.user_pool = Some(Box::new(|context| {
-            let detection = context.options.detection();
-            let pool = UserPool::new(pool, detection, context.options.timeouts.connect);
-            plain_url::callers_pool(Arc::new(pool), &context.options)
-        }));
+        let pool = Arc::new(UserPool::new(pool));
+        self.user_pool = Some(Arc::clone(&pool));
+        self.pool_target = Some(Box::new(|context| target::given(pool, settings(context))));
         self
     }
 
@@ -94,7 +86,7 @@ impl ClientBuilder {
     /// Defaults to 10.
     ///
     /// Connections are opened as they are needed, and closed after ten idle minutes. A command holds one for a round trip;
-    /// waiting for a lock and holding one take none.
+    /// waiting for a lock and holding one take none. Commands that find all connections in use share the next free one.
     pub const fn pool_size(mut self, size: u32) -> Self {
         self.pool_size = Some(size);
         self
@@ -143,94 +135,33 @@ impl ClientBuilder {
             if context.user_pool.is_some() {
                 return Err(ConfigError::Builder("a quorum has a pool of its own for each server"));
             }
-            let clients = clients?;
-            check_distinct(&clients)?;
-            let member = |client: &redis::Client| {
-                let connector = Arc::new(connector(client, context)?.identifying());
-                let commands =
-                    Arc::new(ManagedPool::new(Arc::clone(&connector), pool_size(context)));
-                let idle = Arc::clone(&commands) as SharedConnection;
-                let background = Arc::new(SingleConnection::new(connector).or_idle_of(idle));
-                let backend = Backend { commands, background, confirm: None, tracking: None };
-                Ok(Member { backend, address: address(client.get_connection_info()) })
-            };
-            let members: Result<Vec<Member>, ConfigError> = clients.iter().map(member).collect();
-            let members = members?;
-            let quorum = Quorum::new(members.len(), context.quorum_size)?;
-            Ok(quorum::backend(members, quorum))
+            target::quorum(clients?, context.quorum_size, settings(context))
         }))
     }
 
     fn server(self, client: Result<redis::Client, ConfigError>) -> Self {
         self.with_target(Box::new(|context| {
             let client = client?;
-            let connector = Arc::new(connector(&client, context)?);
-            if let Some(user_pool) = &context.user_pool {
-                let own = SingleConnection::new(Arc::clone(&connector));
-                check_same_database(&**user_pool, &own, &context.options)?;
+            if context.user_pool.is_none() {
+                let obstacle = (!cfg!(feature = "cluster")).then_some(RedirectObstacle::Feature);
+                return target::server(client, obstacle, settings(context));
             }
-            let (server, cluster) = (backend(&connector, context), cluster_of(client, context));
-            Ok(plain_url::backend(server, &connector, cluster, &context.options))
+            let obstacle = Some(RedirectObstacle::CallersConnection);
+            let backend = target::server(client.clone(), obstacle, settings(context))?;
+            let own = target::server(client, obstacle, settings_with(context, None))?;
+            check_same_database(&*backend, &*own, &context.options)?;
+            Ok(backend)
         }))
     }
 }
 
-/// Returns the connections to the server of `connector`, for the client that is built in `context`.
-pub(super) fn backend(connector: &Arc<Connector>, context: &BuildContext) -> Backend {
-    let commands: SharedConnection = match &context.user_pool {
-        Some(user_pool) => Arc::clone(user_pool),
-        None => Arc::new(ManagedPool::new(Arc::clone(connector), pool_size(context))),
-    };
-    let background = SingleConnection::new(Arc::clone(connector)).or_idle_of(Arc::clone(&commands));
-    let confirm = IdleConnections::new(Arc::clone(connector), Arc::clone(&commands));
-    Backend {
-        commands,
-        background: Arc::new(background),
-        confirm: Some(Arc::new(confirm)),
-        tracking: Some(Arc::clone(connector) as _),
-    }
+/// Returns the connection settings for the client that is built in `context`.
+pub(super) fn settings(context: &BuildContext) -> Settings {
+    settings_with(context, context.user_pool.clone())
 }
 
-/// Returns the connections to the cluster that the server of `seed` may belong to. None of them is open yet.
-fn cluster_of(seed: redis::Client, context: &BuildContext) -> Result<Backend, RedirectObstacle> {
-    if context.user_pool.is_some() {
-        return Err(RedirectObstacle::CallersConnection);
-    }
-    if !can_seed_cluster(&seed) {
-        return Err(RedirectObstacle::Address);
-    }
-    #[cfg(feature = "cluster")]
-    {
-        use crate::backend::redis::cluster::ClusterBackend;
-        let (detection, timeout) = (context.options.detection(), context.options.timeouts.connect);
-        Ok(ClusterBackend::new(
-            &[seed],
-            context.access.clone(),
-            detection,
-            timeout,
-            pool_size(context),
-        )
-        .into_backend())
-    }
-    #[cfg(not(feature = "cluster"))]
-    Err(RedirectObstacle::Feature)
-}
-
-/// Returns how many connections a pool of the client that is built in `context` may open.
-pub(super) fn pool_size(context: &BuildContext) -> u32 {
-    context.pool_size.unwrap_or(DEFAULT_POOL_SIZE)
-}
-
-/// Returns the connector to `client`'s server for the client that is built in `context`.
-pub(super) fn connector(
-    client: &redis::Client,
-    context: &BuildContext,
-) -> Result<Connector, ConfigError> {
-    let connector = Connector::new(
-        client,
-        &context.access,
-        context.options.detection(),
-        context.options.timeouts.connect,
-    );
-    connector.map_err(|error| ConfigError::Address(error.category().to_owned()))
+fn settings_with(context: &BuildContext, user_pool: Option<Arc<UserPool>>) -> Settings {
+    let pool_size = context.pool_size.unwrap_or(DEFAULT_POOL_SIZE);
+    let network = Arc::new(BlockingNetwork { pool_size, user_pool });
+    Settings::new(Arc::clone(&context.io), network, &context.options, context.access.clone())
 }

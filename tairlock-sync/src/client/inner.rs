@@ -5,16 +5,19 @@ use std::{fmt, ops::Deref, sync::Arc};
 use tairlock_core::{
     client::{config::ClientOptions, state::ClientState},
     doctor::Examination,
-    driver::ClientCore,
+    driver::{
+        ClientCore, Io,
+        backend::{Backend, ConnectionRole},
+    },
     options::WaitMode,
     wait_queue::QueueSupport,
 };
 
 use crate::{
     BackendError,
-    backend::{Backend, Commands, SharedConnection},
+    backend::{Connection, SharedConnection},
     driver::{lease_worker::LeaseWorker, listener::Listener},
-    io::BlockingIo,
+    io::block_on,
 };
 
 pub(crate) struct Inner {
@@ -29,11 +32,13 @@ pub(crate) struct Inner {
 }
 
 impl Inner {
-    pub(super) fn new(backend: Backend, options: ClientOptions) -> Self {
+    pub(super) fn new(io: Arc<dyn Io>, backend: Arc<dyn Backend>, options: ClientOptions) -> Self {
         let (wait_mode, seed, clock) = (options.wait_mode, options.seed(), options.clock.clone());
         let state = ClientState::new(options, seed);
-        let Backend { commands, background, confirm: confirm_connection, tracking } = backend;
-        let can_confirm = confirm_connection.is_some();
+        let [commands, background] = [ConnectionRole::Commands, ConnectionRole::Background]
+            .map(|role| Connection::new(&backend, role, &clock));
+        let (confirm_connection, can_confirm) = (Some(Arc::clone(&background)), true);
+        let tracking = Some(Arc::clone(&background));
         state.queue.set_support(commands.queue_support());
         let listener = tracking.filter(|_| wait_mode == WaitMode::Push).map(|tracking| {
             let (queue, timeout) = (Arc::clone(&state.queue), state.timeouts.response);
@@ -47,7 +52,6 @@ impl Inner {
             state.fence_retention,
             clock,
         );
-        let (io, backend) = (Arc::new(BlockingIo::default()), Commands::backend(&commands));
         let core = Arc::new(ClientCore { io, backend, state });
         Self { commands, lease_worker, listener, core, can_confirm }
     }
@@ -64,7 +68,10 @@ impl Inner {
 
     /// Diagnoses the deployment.
     pub(super) fn diagnose(&self) -> Result<Examination, BackendError> {
-        self.commands.diagnose(self.state.timeouts.response, self.state.confirm)
+        block_on(
+            &self.state.clock,
+            self.backend.diagnose(self.state.timeouts.response, self.state.confirm),
+        )
     }
 
     /// Rejects new operations, and starts to release every lease.

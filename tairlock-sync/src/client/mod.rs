@@ -27,9 +27,13 @@ use std::{fmt, sync::Arc};
 use inner::Inner;
 #[cfg(not(feature = "test-util"))]
 pub(crate) use scoped_default_noop as scoped_default;
-use tairlock_core::{client::config::ClientOptions, options::LockOptions};
+use tairlock_core::{
+    client::config::ClientOptions,
+    driver::{Io, backend::Backend},
+    options::LockOptions,
+};
 
-use crate::{Error, Key, backend::Backend, lock::Lock};
+use crate::{Error, Key, lock::Lock};
 
 /// The entry point: a client of one server, cluster or quorum.
 ///
@@ -77,8 +81,8 @@ impl Client {
         self.0.lease_worker.wait_idle(self.0.state.timeouts.response * 2)
     }
 
-    pub(crate) fn new(backend: Backend, options: ClientOptions) -> Self {
-        Self(Arc::new(Inner::new(backend, options)))
+    pub(crate) fn new(io: Arc<dyn Io>, backend: Arc<dyn Backend>, options: ClientOptions) -> Self {
+        Self(Arc::new(Inner::new(io, backend, options)))
     }
 
     /// Returns `key` with the client's prefix.

@@ -1,13 +1,11 @@
 //! The builder's targets for a primary that sentinels watch.
 
-use std::sync::Arc;
-
-use tairlock_core::redis::{SentinelWatch, master_name, sentinel_master, validate_seeds};
-
-use crate::{
-    ClientBuilder, ConfigError,
-    client::connect::{backend, connector},
+use tairlock_core::{
+    driver::redis::target,
+    redis::{sentinel_master, validate_seeds},
 };
+
+use crate::{ClientBuilder, ConfigError, client::connect::settings};
 
 /// Targets: a primary that sentinels watch.
 impl ClientBuilder {
@@ -63,18 +61,8 @@ impl ClientBuilder {
         primary: Result<redis::Client, ConfigError>,
         sentinels: Result<Vec<redis::Client>, ConfigError>,
     ) -> Self {
-        self.with_target(Box::new(move |context| {
-            let (primary, sentinels) = (primary?, sentinels?);
-            let name = master_name(&primary)?;
-            let connector = connector(&primary, context)?;
-            let timeout = context.options.timeouts.connect;
-            let connector = connector.following(SentinelWatch::start(
-                name,
-                sentinels,
-                &context.access,
-                timeout,
-            ));
-            Ok(backend(&Arc::new(connector), context))
+        self.with_target(Box::new(|context| {
+            target::sentinels(primary?, sentinels?, settings(context))
         }))
     }
 }

@@ -12,9 +12,16 @@ use std::{
 
 use tairlock_core::{
     client::config::ClientOptions,
+    driver::{
+        BoxFuture,
+        backend::{Backend, Connection, ConnectionRole, SharedConnection},
+        memory::MemoryBackend,
+    },
     memory::SharedStore,
+    op::PubSubChannel,
     op::{Op, Response},
     options::{CommandSet, Timeouts, WaitMode},
+    proto::OnInvalidation,
     time::{self, Clock},
 };
 
@@ -22,7 +29,7 @@ use crate::{
     __private::{self as private, hold, outcome},
     BackendError, BackendErrorKind, Client, Error, Key, Label, LeaseState, LossReason,
     ReleaseOutcome,
-    backend::{Backend, Connection, memory},
+    io::BlockingIo,
 };
 
 const LONG: Duration = Duration::from_secs(60);
@@ -276,32 +283,49 @@ fn closed_client_releases_all_and_grants_no_lock() {
     eventually("the thread ends", || !client.inner().lease_worker.is_running());
 }
 
-/// A server whose connections are busy, or that loses replies.
+/// A server whose connection may lose replies.
 #[derive(Debug)]
 struct Unreliable {
     store: Arc<SharedStore>,
     loses_replies: AtomicBool,
 }
 
+type Pending<'a, T> = BoxFuture<'a, Result<T, BackendError>>;
+
 impl Connection for Unreliable {
-    fn execute(&self, op: &Op, _timeout: Duration) -> Result<Response, BackendError> {
-        let reply = self.store.apply(op);
-        if self.loses_replies.load(Ordering::Relaxed) {
-            return Err(BackendError::ambiguous(BackendErrorKind::Timeout, "no reply"));
+    fn execute<'a>(&'a self, op: &'a Op, _timeout: Duration) -> Pending<'a, Response> {
+        Box::pin(async {
+            let reply = self.store.apply(op);
+            if self.loses_replies.load(Ordering::Relaxed) {
+                return Err(BackendError::ambiguous(BackendErrorKind::Timeout, "no reply"));
+            }
+            reply
+        })
+    }
+
+    fn keeps_order(&self) -> bool {
+        false
+    }
+}
+
+/// The callers' connection is unreliable and never known to be open. That of the background works.
+#[derive(Debug)]
+struct Split(Arc<Unreliable>, MemoryBackend);
+
+impl Backend for Split {
+    fn connection(&self, role: ConnectionRole, timeout: Duration) -> Pending<'_, SharedConnection> {
+        match role {
+            ConnectionRole::Commands => Box::pin(async { Ok(Arc::clone(&self.0) as _) }),
+            _ => self.1.connection(role, timeout),
         }
-        reply
     }
 
-    fn execute_if_free(
-        &self,
-        _op: &Op,
-        _timeout: Duration,
-    ) -> Option<Result<Response, BackendError>> {
-        None
+    fn subscribe(&self, _: PubSubChannel, _: OnInvalidation) -> Pending<'_, SharedConnection> {
+        Box::pin(async { Err(BackendError::new(BackendErrorKind::Unsupported, "no tracking")) })
     }
 
-    fn ensure_connected(&self) -> Result<(), BackendError> {
-        Ok(())
+    fn address(&self) -> String {
+        "the test's server".to_owned()
     }
 }
 
@@ -309,12 +333,7 @@ fn unreliable(loses_replies: bool) -> (Client, Arc<SharedStore>, Arc<Unreliable>
     let store = Arc::new(SharedStore::default());
     let commands =
         Arc::new(Unreliable { store: Arc::clone(&store), loses_replies: loses_replies.into() });
-    let backend = Backend {
-        commands: Arc::clone(&commands) as _,
-        background: memory::backend(Arc::clone(&store)).background,
-        confirm: None,
-        tracking: None,
-    };
+    let backend = Arc::new(Split(Arc::clone(&commands), MemoryBackend::new(Arc::clone(&store))));
     let options = ClientOptions {
         prefix: Arc::from([]),
         label: Label::none(),
@@ -325,11 +344,11 @@ fn unreliable(loses_replies: bool) -> (Client, Arc<SharedStore>, Arc<Unreliable>
         command_set: CommandSet::Detect,
         clock: Clock::system(),
     };
-    (Client::new(backend, options), store, commands)
+    (Client::new(Arc::new(BlockingIo::default()), backend, options), store, commands)
 }
 
 #[test]
-fn drop_defers_release_when_pool_is_exhausted() {
+fn drop_defers_release_without_an_open_connection() {
     let (client, store, _) = unreliable(false);
     drop(client.lock("k").acquire().unwrap());
     eventually("released", || is_free(&store));

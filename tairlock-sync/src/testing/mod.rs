@@ -24,7 +24,6 @@
 //! The clock of a [`TestStore`] drives everything of its clients: leases, renewals, waits, timeouts and expiries. It stands
 //! still until [`TestStore::advance`] moves it.
 
-mod backend;
 mod run;
 mod settle;
 mod store;

@@ -1,4 +1,4 @@
-//! The builder's callbacks for passwords and certificates that change.
+//! The builder's options for passwords and certificates that change, and for addresses that servers announce.
 
 use std::error::Error;
 
@@ -12,6 +12,7 @@ impl ClientBuilder {
     /// block, and its time is part of the [connect timeout](Self::connect_timeout). If it fails or is late, the client logs
     /// that, and uses what it last returned. Its error is shown, and must not contain a secret.
     ///
+    /// Open connections log in again before a token ends ([`Credentials::expires_in`]).
     /// It applies to a server, the nodes of a cluster, the members of a quorum, and the primary that sentinels name.
     ///
     /// ```no_run
@@ -57,6 +58,31 @@ impl ClientBuilder {
             let certificates = callback(server).map_err(Into::into)?;
             Ok(redis::Client::build_with_tls("rediss://localhost", certificates)?)
         });
+        self
+    }
+}
+
+/// Addresses that a cluster or sentinels announce.
+#[cfg(any(feature = "cluster", feature = "sentinel"))]
+impl ClientBuilder {
+    /// Sets the host and port by which the client reaches a server that a cluster or the sentinels announce: behind NAT, in
+    /// containers, or through tunnels. `map` gets the announced host and port before each connect, and must not block.
+    ///
+    /// Addresses that the builder was given are used as they are.
+    pub fn address_map(
+        mut self,
+        map: impl Fn(&str, u16) -> (String, u16) + Send + Sync + 'static,
+    ) -> Self {
+        self.access.set_address_map(map);
+        self
+    }
+
+    /// Sets the name that the certificate of a server must have which is announced by its IP address.
+    ///
+    /// In blocking code, the name must resolve to that IP address alone, because redis-rs connects to the name that it checks.
+    /// If the servers have different IP addresses, map each to a name of its own by [`ClientBuilder::address_map`].
+    pub fn tls_name(mut self, name: impl AsRef<str>) -> Self {
+        self.access.set_tls_name(name.as_ref());
         self
     }
 }

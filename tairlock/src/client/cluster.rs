@@ -1,12 +1,11 @@
 //! The builder's targets for a cluster.
 
-use std::sync::Arc;
-
-use tairlock_core::redis::{cluster, validate_seeds};
-
-use crate::{
-    ClientBuilder, ConfigError, backend::cluster::ClusterBackend, client::connect::settings,
+use tairlock_core::{
+    driver::redis::target,
+    redis::{cluster, validate_seeds},
 };
+
+use crate::{ClientBuilder, ConfigError, client::connect::settings};
 
 /// Targets: a cluster.
 impl ClientBuilder {
@@ -45,10 +44,6 @@ impl ClientBuilder {
     }
 
     fn seeds(self, seeds: Result<Vec<redis::Client>, ConfigError>) -> Self {
-        self.with_target(Box::new(move |context| {
-            let seeds = seeds?;
-            let template = seeds[0].clone();
-            Ok(Arc::new(ClusterBackend::new(&seeds, template, settings(context))))
-        }))
+        self.with_target(Box::new(|context| target::cluster(&seeds?, settings(context))))
     }
 }

@@ -4,19 +4,16 @@ use std::sync::Arc;
 
 use redis::aio::{ConnectionManager, MultiplexedConnection};
 use tairlock_core::{
-    options::Timeouts,
-    proto::{Quorum, RedirectObstacle, Redirects},
-    redis::{can_seed_cluster, check_distinct, open, open_all, tls::choose_cryptography},
+    driver::redis::{Settings, target},
+    proto::RedirectObstacle,
+    redis::{open, open_all},
 };
 
 use crate::{
     Client, ClientBuilder, ConfigError, Error,
-    backend::{
-        Backend,
-        quorum::QuorumBackend,
-        redis::{ConnectionSource, RedisBackend, Settings},
-    },
     client::builder::BuildContext,
+    network::{AsyncNetwork, GivenConnection, raw::RawConnection},
+    runtime::AsyncIo,
 };
 
 impl Client {
@@ -51,13 +48,13 @@ impl ClientBuilder {
     /// all the same. [`ClientBuilder::redis_client`] takes other settings.
     pub fn url(mut self, url: impl AsRef<str>) -> Self {
         let opened = open(url.as_ref(), &mut self.config.urls);
-        self.server(opened.map(ConnectionSource::Client))
+        self.server(opened)
     }
 
     /// Sets the target: the server that this `redis::Client` connects to. Use it for certificates of your own, and for
     /// whatever else a URL cannot express. Its TCP settings are used as they are.
     pub fn redis_client(self, client: redis::Client) -> Self {
-        self.server(Ok(ConnectionSource::Client(client)))
+        self.server(Ok(client))
     }
 
     /// Sets the target: the server of this connection, which does not reconnect.
@@ -66,7 +63,7 @@ impl ClientBuilder {
     /// [`ClientBuilder::redis_client`], or a connection manager. It must have been opened in a runtime that lives as
     /// long as the client does.
     pub fn connection(self, connection: MultiplexedConnection) -> Self {
-        self.server(Ok(ConnectionSource::Connection(connection)))
+        self.given(RawConnection::Multiplexed(connection))
     }
 
     /// Sets the target: the server of this connection, which reconnects by itself.
@@ -74,7 +71,7 @@ impl ClientBuilder {
     /// Every command is sent on it, renewals too. It must have been opened in a runtime that lives as long as the
     /// client does.
     pub fn connection_manager(self, manager: ConnectionManager) -> Self {
-        self.server(Ok(ConnectionSource::Manager(manager)))
+        self.given(RawConnection::Manager(manager))
     }
 
     /// Sets the target: a quorum (Redlock) of the servers at these URLs. A lock is held while more than half of them
@@ -116,53 +113,28 @@ impl ClientBuilder {
 
     fn members(mut self, clients: Result<Vec<redis::Client>, ConfigError>) -> Self {
         self.is_quorum = true;
-        self.with_target(Box::new(move |context| {
-            let clients = clients?;
-            check_distinct(&clients)?;
-            let backend = |client| {
-                let settings = Settings { identify: true, ..settings(context) };
-                let source = ConnectionSource::Client(client);
-                Arc::new(RedisBackend::new(source, settings)) as Arc<dyn Backend>
-            };
-            let members: Vec<_> = clients.into_iter().map(backend).collect();
-            let quorum = Quorum::new(members.len(), context.quorum_size)?;
-            Ok(Arc::new(QuorumBackend::new(members, quorum)))
+        self.with_target(Box::new(|context| {
+            target::quorum(clients?, context.quorum_size, settings(context))
         }))
     }
 
-    fn server(self, source: Result<ConnectionSource, ConfigError>) -> Self {
+    fn server(self, client: Result<redis::Client, ConfigError>) -> Self {
+        let obstacle = (!cfg!(feature = "cluster")).then_some(RedirectObstacle::Feature);
         self.with_target(Box::new(move |context| {
-            let source = source?;
-            let obstacle = match &source {
-                ConnectionSource::Client(client) if !can_seed_cluster(client) => {
-                    RedirectObstacle::Address
-                }
-                #[cfg(feature = "cluster")]
-                ConnectionSource::Client(client) => {
-                    use crate::backend::cluster::plain_url::ServerOrCluster;
-                    return Ok(Arc::new(ServerOrCluster::new(client.clone(), settings(context))));
-                }
-                #[cfg(not(feature = "cluster"))]
-                ConnectionSource::Client(_) => RedirectObstacle::Feature,
-                _ => RedirectObstacle::CallersConnection,
-            };
-            let redirects = Some(Arc::new(Redirects::new(Some(obstacle))));
-            Ok(Arc::new(RedisBackend::new(source, Settings { redirects, ..settings(context) })))
+            target::server(client?, obstacle, settings(context))
+        }))
+    }
+
+    fn given(self, raw: RawConnection) -> Self {
+        self.with_target(Box::new(|context| {
+            let response_timeout = context.options.timeouts.response;
+            target::given(Arc::new(GivenConnection { raw, response_timeout }), settings(context))
         }))
     }
 }
 
 /// Returns the connection settings for the client that is built in `context`.
 pub(super) fn settings(context: &BuildContext) -> Settings {
-    choose_cryptography();
-    let Timeouts { connect, response } = context.options.timeouts;
-    let detection = context.options.detection();
-    Settings {
-        connect_timeout: connect,
-        response_timeout: response,
-        detection,
-        access: context.access.clone(),
-        identify: false,
-        redirects: None,
-    }
+    let network = Arc::new(AsyncNetwork { response_timeout: context.options.timeouts.response });
+    Settings::new(Arc::new(AsyncIo), network, &context.options, context.access.clone())
 }

@@ -1,14 +1,11 @@
 //! The builder's targets for a primary that sentinels watch.
 
-use std::sync::Arc;
-
-use tairlock_core::redis::{SentinelWatch, master_name, sentinel_master, validate_seeds};
-
-use crate::{
-    ClientBuilder, ConfigError,
-    backend::redis::{ConnectionSource, RedisBackend},
-    client::connect::settings,
+use tairlock_core::{
+    driver::redis::target,
+    redis::{sentinel_master, validate_seeds},
 };
+
+use crate::{ClientBuilder, ConfigError, client::connect::settings};
 
 /// Targets: a primary that sentinels watch.
 impl ClientBuilder {
@@ -65,13 +62,8 @@ impl ClientBuilder {
         primary: Result<redis::Client, ConfigError>,
         sentinels: Result<Vec<redis::Client>, ConfigError>,
     ) -> Self {
-        self.with_target(Box::new(move |context| {
-            let (primary, sentinels) = (primary?, sentinels?);
-            let name = master_name(&primary)?;
-            let timeout = context.options.timeouts.connect;
-            let watch = Arc::new(SentinelWatch::start(name, sentinels, &context.access, timeout));
-            let source = ConnectionSource::Sentinels(watch, primary);
-            Ok(Arc::new(RedisBackend::new(source, settings(context))))
+        self.with_target(Box::new(|context| {
+            target::sentinels(primary?, sentinels?, settings(context))
         }))
     }
 }

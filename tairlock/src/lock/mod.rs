@@ -275,6 +275,8 @@ impl Transport<Channel> for AcquireCall<'_> {
                 // It uses a dedicated connection that is gone afterwards. A release is sent on another, and may
                 // overtake it.
                 lock_ignoring_poison(&self.connections).is_several = true;
+                let (backend, role) = (&*self.inner.backend, ConnectionRole::Commands);
+                return backend::execute(backend, role, &op, timeout).await;
             }
             let connecting = self.connection(op.connect_timeout(timeout));
             let (connection, remaining) = backend::measured(connecting, timeout).await;

@@ -154,21 +154,6 @@ impl Runtime {
 
 #[cfg(feature = "redis")]
 impl Runtime {
-    /// Waits for `future` for at most `duration`; `None` if it is not ready by then.
-    pub(crate) async fn timeout<F: Future>(
-        self,
-        duration: Duration,
-        future: F,
-    ) -> Option<F::Output> {
-        use futures_util::future::{Either, select};
-
-        let future = std::pin::pin!(future);
-        match select(future, self.sleep(duration)).await {
-            Either::Left((output, _)) => Some(output),
-            Either::Right(_) => None,
-        }
-    }
-
     /// Opens a connection whose task runs among those of the program.
     pub(crate) async fn connect(
         self,

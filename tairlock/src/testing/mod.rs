@@ -28,7 +28,6 @@
 //! Use the default flavour of `#[tokio::test]`, which has one thread. With several threads, the code behind a call of this
 //! crate may still run on another thread when [`TestStore::advance`] returns.
 
-mod backend;
 mod run;
 mod settle;
 mod store;

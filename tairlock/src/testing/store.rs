@@ -7,15 +7,13 @@ use std::{
 };
 
 use tairlock_core::{
+    driver::testing::backend,
     sync::lock_ignoring_poison,
     testing::{Entry, Fault, HeldElsewhere, LeaseId, Pace, TestServer, valid_key},
     time::{Clock, Timestamp},
 };
 
-use super::{
-    backend::factory,
-    settle::{advance, wait_until, watch},
-};
+use super::settle::{advance, wait_until, watch};
 use crate::{Client, ClientBuilder, Key, LossReason, client::inner::Inner};
 
 /// The machine of [`TestStore::client`].
@@ -130,7 +128,12 @@ impl TestStore {
         }
         let mut builder = options(Client::builder().label(machine));
         builder.config.clock = Clock::of_test(Arc::clone(self.server.clock()));
-        let built = builder.with_target(factory(&self.server, machine)).client();
+        let built = builder
+            .with_target({
+                let backend = backend(&self.server, machine);
+                Box::new(|_| Ok(backend))
+            })
+            .client();
         let client = built.unwrap_or_else(|error| panic!("machine {machine:?}: {error}"));
         let mut machines = lock_ignoring_poison(&self.machines);
         machines.entry(machine.to_owned()).or_insert(client).clone()

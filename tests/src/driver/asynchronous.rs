@@ -49,6 +49,9 @@ pub(super) fn client<E: Executor>(
     if let Some(callback) = config.credentials() {
         builder = builder.credentials(callback);
     }
+    if let Some(ports) = config.ports.clone() {
+        builder = builder.address_map(move |host, port| (host.to_owned(), ports[&port]));
+    }
     if config.polls {
         builder = builder.wait_mode(WaitMode::Poll);
     }

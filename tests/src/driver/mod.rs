@@ -9,7 +9,7 @@ mod permits;
 mod several_values;
 mod values;
 
-use std::{fs, io, path::PathBuf, sync::Arc, task::Waker, time::Duration};
+use std::{collections::HashMap, fs, io, path::PathBuf, sync::Arc, task::Waker, time::Duration};
 
 pub use election::{ElectionOptions, TestTerm};
 pub use multi::TestGuards;
@@ -122,12 +122,19 @@ pub struct Config {
     pub fence_retention: Option<Duration>,
     /// The file from which its callback reads the password.
     pub password_file: Option<PathBuf>,
+    /// The time for which each password is valid.
+    pub password_lifetime: Option<Duration>,
+    /// The port to connect to, for each one that servers announce.
+    pub ports: Option<HashMap<u16, u16>>,
 }
 
 impl Config {
     fn credentials(&self) -> Option<impl Fn(&str) -> io::Result<Credentials> + use<>> {
-        let file = self.password_file.clone()?;
-        Some(move |_: &str| fs::read_to_string(&file).map(Credentials::new))
+        let (file, lifetime) = (self.password_file.clone()?, self.password_lifetime);
+        Some(move |_: &str| {
+            let credentials = Credentials::new(fs::read_to_string(&file)?);
+            Ok(lifetime.into_iter().fold(credentials, Credentials::expires_in))
+        })
     }
 
     fn endpoint(&self) -> Option<Endpoint> {

@@ -4,10 +4,11 @@ use std::{fs, path::PathBuf, time::Duration};
 
 use tairlock::{BackendErrorKind, Error};
 use tairlock_tests::{
-    HANG_TIMEOUT, Server,
+    HANG_TIMEOUT, Proxy, Server,
     deployment::Sentinels,
     driver::{Config, Driver, ElectionOptions, LockOptions, TestClient},
-    real_time::{await_renewal, scaled_ms},
+    proxy::Fault,
+    real_time::{await_renewal, scaled_ms, wait_until},
     server::Builder,
     test_server::{Endpoint, TestServer},
 };
@@ -20,6 +21,8 @@ for_either_driver!(
     lease_and_term_outlast_rotations_in_a_cluster,
     lease_and_term_outlast_rotations_under_sentinels,
     lease_outlasts_rotations_on_a_quorum,
+    open_connections_log_in_again_before_the_token_ends,
+    ended_login_fails_no_call,
     failed_callback_costs_no_lease,
     errors_name_the_callback_and_show_no_password,
 );
@@ -115,6 +118,52 @@ fn lease_and_term_outlast_rotations_under_sentinels(driver: &dyn Driver) {
 fn lease_outlasts_rotations_on_a_quorum(driver: &dyn Driver) {
     let servers = [(); 3].map(|()| with_user().start().expect("a server"));
     outlast_rotations(driver, &servers, Endpoint::Quorum(servers.iter().map(url).collect()));
+}
+
+fn proxied(driver: &dyn Driver, file: &PasswordFile) -> (Server, Proxy, Box<dyn TestClient>) {
+    let server = with_user().start().expect("a server");
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let config = Config {
+        password_lifetime: Some(Duration::from_millis(500)),
+        response: Some(HANG_TIMEOUT),
+        polls: true,
+        ..file.config(Endpoint::Url(format!("redis://app@{}", proxy.addr())))
+    };
+    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    (server, proxy, client)
+}
+
+fn open_connections_log_in_again_before_the_token_ends(driver: &dyn Driver) {
+    let file = PasswordFile::new();
+    let (server, proxy, client) = proxied(driver, &file);
+    let (guard, ttl) =
+        (take(&*client, &LockOptions::new("k").ttl(60_000)), Duration::from_secs(60));
+    let use_both_connections = || {
+        guard.extend(ttl).expect("a renewal");
+        client.inspect(b"k").expect("a reply");
+    };
+    use_both_connections();
+    let opened = proxy.accepted();
+    // The server does not know this one yet, and the connections stay logged in.
+    file.write("secret-1");
+    wait_until("a rejected login", || {
+        use_both_connections();
+        proxy.count("AUTH app secret-1") > 0
+    });
+    change_user(std::slice::from_ref(&server), ">secret-2");
+    file.write("secret-2");
+    wait_until("a login on both", || {
+        use_both_connections();
+        proxy.count("AUTH app secret-2") == 2
+    });
+    assert_eq!(proxy.accepted(), opened);
+}
+
+fn ended_login_fails_no_call(driver: &dyn Driver) {
+    let file = PasswordFile::new();
+    let (_server, proxy, client) = proxied(driver, &file);
+    proxy.once("SET", Fault::Answer(b"-NOAUTH Authentication required.\r\n".to_vec()));
+    drop(take(&*client, &LockOptions::new("k").wait(10_000)));
 }
 
 fn failed_callback_costs_no_lease(driver: &dyn Driver) {

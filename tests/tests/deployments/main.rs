@@ -1,9 +1,11 @@
 //! Tests on clusters, sentinels and quorums: slots, failovers, faults, and the commands that are sent.
 
+mod announced;
 mod cluster;
 mod confirm;
 mod contention;
 mod credentials;
+mod distance;
 mod doctor;
 mod failover;
 mod plain_url;

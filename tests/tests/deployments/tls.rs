@@ -126,3 +126,34 @@ fn renewed_client_certificate_is_used_for_new_connections() {
     let lock = asynchronous.lock("b").wait(HANG_TIMEOUT);
     drop(runtime.block_on(lock.acquire()).expect("a free lock"));
 }
+
+/// The nodes announce 127.0.0.1.
+#[test]
+fn announced_nodes_are_checked_for_the_tls_name() {
+    let certificates = Certificates::create().expect("certificates");
+    let cluster = cluster_of(|| Server::redis7().tls_cluster(&certificates));
+    let seed = || trusting(&cluster, &certificates).into_iter().take(1);
+    let key = key_at(&cluster, 1);
+    let blocking = tairlock_sync::Client::builder().cluster_clients(seed()).tls_name("localhost");
+    let blocking = blocking
+        .connect_timeout(HANG_TIMEOUT)
+        .response_timeout(HANG_TIMEOUT)
+        .build()
+        .expect("a client");
+    blocking.inspect(&key).expect("a reply");
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let inspect = |name| {
+        runtime.block_on(async {
+            let builder = tairlock::Client::builder().cluster_clients(seed()).tls_name(name);
+            let builder = builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
+            builder.build().await?.inspect(&key).await
+        })
+    };
+    inspect("localhost").expect("a reply");
+    for (name, remedy) in
+        [("other.invalid", "not valid for name"), ("localhost:1", "without a scheme, a port")]
+    {
+        let text = inspect(name).expect_err("another name").to_string();
+        assert!(text.contains(remedy), "{text}");
+    }
+}

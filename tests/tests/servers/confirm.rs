@@ -91,7 +91,7 @@ fn busy_lock_waits_for_no_replica(driver: &dyn Driver) {
     drop(guard.release());
 }
 
-/// WAIT covers the writes of its connection, so no other command may come between.
+/// WAIT covers the writes of its connection, so nothing but other grants may come between.
 fn grant_is_confirmed_on_its_own_connection(driver: &dyn Driver) {
     let (_deployment, proxy) = pair(Server::valkey9);
     let client = client_at(driver, proxy.url());
@@ -108,17 +108,16 @@ fn grant_is_confirmed_on_its_own_connection(driver: &dyn Driver) {
     });
     let commands = proxy.commands();
     let mut connections = std::collections::BTreeSet::new();
-    let mut waits = 0;
-    for (at, wait) in commands.iter().enumerate().filter(|(_, command)| command.is("WAIT 1 300")) {
-        let mut before = commands[..at].iter().rev();
-        let before = before.find(|command| command.connection == wait.connection);
-        let before = before.map(ToString::to_string).unwrap_or_default();
-        assert!(before.starts_with("SET k") && before.contains(" NX "), "WAIT after {before:?}");
-        waits += 1;
-        connections.insert(wait.connection);
+    let mut grants = 0;
+    for (at, grant) in commands.iter().enumerate().filter(|(_, command)| command.is("SET k")) {
+        let after = commands[at..].iter().filter(|command| command.connection == grant.connection);
+        let next = after.map(ToString::to_string).find(|text| !text.starts_with("SET k"));
+        assert_eq!(next.as_deref(), Some("WAIT 1 300"), "after {grant}");
+        grants += 1;
+        connections.insert(grant.connection);
     }
-    assert_eq!(waits, 120);
-    assert!((2..=12).contains(&connections.len()), "{connections:?}");
+    assert_eq!(grants, 120);
+    assert!((1..=12).contains(&connections.len()), "{connections:?}");
 }
 
 /// The reply to a grant is lost, and the same token is found on another connection. That has written nothing, which

@@ -26,6 +26,7 @@ mod push;
 mod queue;
 mod regressions;
 mod renewal;
+#[cfg(feature = "tokio")]
 mod subscriber;
 mod transactions;
 mod user_pool;

@@ -42,7 +42,7 @@ fn idle_subscriber_is_checked_after_its_heartbeat_and_stays() {
     let ((server, proxy), timeout) = (proxied(), scaled(Duration::from_millis(500)));
     let began = Instant::now();
     let (subscriber, reports) = subscribe(&proxy, timeout);
-    subscriber.wait_opened().expect("a subscription");
+    opened(&subscriber).expect("a subscription");
     assert!(proxy.wait_for("PING", 1, HANG_TIMEOUT));
     assert!(began.elapsed() >= heartbeat_interval(timeout));
     let message = ["__redis__:invalidate", "k"];
@@ -55,7 +55,7 @@ fn subscriber_ends_with_its_connection_or_its_drop() {
     let (_server, proxy) = proxied();
     for is_dropped in [false, true] {
         let (subscriber, reports) = subscribe(&proxy, HANG_TIMEOUT);
-        subscriber.wait_opened().expect("a subscription");
+        opened(&subscriber).expect("a subscription");
         let kept = (!is_dropped).then_some(subscriber).inspect(|_| proxy.cut());
         // The heartbeat would notice it too.
         let before_heartbeat = heartbeat_interval(HANG_TIMEOUT) * 2 / 3;
@@ -67,7 +67,7 @@ fn subscriber_ends_with_its_connection_or_its_drop() {
 fn refused_subscriber_has_the_error_of_the_server() {
     let (_server, proxy) = proxied();
     proxy.answer("SUBSCRIBE", b"-NOPERM no channel\r\n");
-    let error = subscribe(&proxy, HANG_TIMEOUT).0.wait_opened().expect_err("a refusal");
+    let error = opened(&subscribe(&proxy, HANG_TIMEOUT).0).expect_err("a refusal");
     assert_eq!(error.kind(), BackendErrorKind::Permission, "{error}");
 }
 
@@ -88,4 +88,11 @@ fn login_refusal_is_a_broken_connection_but_no_slow_one() {
     assert!(login_refusal(&client, HANG_TIMEOUT).is_some_and(|error| error.is_transient()));
     proxy.once("AUTH", Fault::Swallow);
     assert_eq!(login_refusal(&client, Duration::from_millis(50)), None);
+}
+
+fn opened(
+    subscriber: &InvalidationSubscriber,
+) -> Result<tairlock_core::redis::Subscribed, tairlock::BackendError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().build();
+    runtime.expect("a runtime").block_on(subscriber.opened())
 }

@@ -57,21 +57,6 @@ pub struct NodeRequest {
     /// Whether to send `ASKING` first. Without it, the node does not serve a slot that is being moved to it.
     pub ask: bool,
     slots: Vec<usize>,
-    unresponsive: bool,
-}
-
-impl NodeRequest {
-    /// Returns the timeout of the request, out of the time `left`. Requests are sent one after the other, and `follow`
-    /// more come after this one. An unresponsive node leaves time for the others.
-    #[must_use]
-    pub fn timeout_share(&self, left: Duration, first_of_all: bool, follow: usize) -> Duration {
-        match u32::try_from(follow) {
-            Ok(0) if first_of_all => left,
-            _ if self.unresponsive => left / 4,
-            Ok(follow) => left / (follow + 1),
-            Err(_) => Duration::ZERO,
-        }
-    }
 }
 
 impl ClusterRequest {
@@ -109,12 +94,11 @@ impl ClusterRequest {
         Self { op, confirm, slots, epoch: 0 }
     }
 
-    /// Returns the requests to send now, in parallel or one after the other. Unresponsive nodes come last. The result
-    /// is empty once all replies have arrived.
+    /// Returns the requests to send now, all at the same time. The result is empty once all replies have arrived.
     pub fn next_requests(&mut self, topology: &mut Topology) -> Vec<NodeRequest> {
         self.epoch = topology.epoch();
         let mut lost = false;
-        let mut by_node = BTreeMap::<(bool, Address, bool), Vec<usize>>::new();
+        let mut by_node = BTreeMap::<(Address, bool), Vec<usize>>::new();
         for (index, part) in self.slots.iter_mut().enumerate() {
             if part.result.is_some() {
                 continue;
@@ -124,7 +108,7 @@ impl ClusterRequest {
             let to = sent_to.as_ref().map(|(to, _)| to);
             match to.or_else(|| topology.primary(part.slot)) {
                 Some(to) => {
-                    let node = (topology.is_unresponsive(to), to.clone(), ask);
+                    let node = (to.clone(), ask);
                     by_node.entry(node).or_default().push(index);
                 }
                 None => {
@@ -137,13 +121,12 @@ impl ClusterRequest {
         if lost {
             topology.invalidate();
         }
-        let node_request =
-            |((unresponsive, to, ask), slots): ((bool, Address, bool), Vec<usize>)| {
-                let (op, each) =
-                    (self.op_of(&slots), self.confirm.map_or(Duration::ZERO, |(_, each)| each));
-                let op = op.confirmed(self.confirm.map(|(confirm, _)| confirm), each);
-                NodeRequest { to, op, ask, slots, unresponsive }
-            };
+        let node_request = |((to, ask), slots): ((Address, bool), Vec<usize>)| {
+            let (op, each) =
+                (self.op_of(&slots), self.confirm.map_or(Duration::ZERO, |(_, each)| each));
+            let op = op.confirmed(self.confirm.map(|(confirm, _)| confirm), each);
+            NodeRequest { to, op, ask, slots }
+        };
         by_node.into_iter().map(node_request).collect()
     }
 

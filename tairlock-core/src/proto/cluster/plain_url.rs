@@ -110,7 +110,7 @@ impl Redirects {
 
     /// Logs a warning if `server` has redirected a part of the probe. Any other failure of it means nothing.
     pub fn on_probe(&self, response: &Result<Response, BackendError>, server: &str) {
-        if let Some(obstacle) = self.obstacle.filter(|_| is_redirected(response)) {
+        if let Some(obstacle) = self.obstacle.filter(|_| was_redirected(response)) {
             log_cluster_node(server, obstacle.remedy());
         }
     }
@@ -121,6 +121,15 @@ impl Redirects {
 pub fn redirect_probe(prefix: &[u8]) -> Vec<Key> {
     let key = |number| Key::with_prefix(prefix, format!("tairlock:probe:{number}").as_bytes()).ok();
     (0..PROBED_KEYS).filter_map(key).collect()
+}
+
+/// Returns whether `response` has a redirect, or the error that [`Redirects::on_response`] has made of one.
+fn was_redirected(response: &Result<Response, BackendError>) -> bool {
+    match response {
+        Ok(Response::Batch(parts)) => parts.iter().any(was_redirected),
+        Err(error) if error.kind() == BackendErrorKind::Config => true,
+        other => is_redirected(other),
+    }
 }
 
 fn is_redirected(response: &Result<Response, BackendError>) -> bool {

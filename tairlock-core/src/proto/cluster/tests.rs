@@ -182,25 +182,6 @@ fn unassigned_slot_is_a_transient_error() {
 }
 
 #[test]
-fn unresponsive_node_gets_half_of_the_timeout() {
-    let mut topology = known();
-    let batch = || Op::RenewBatch((0..20).map(|number| renewal(&format!("k{number}"))).collect());
-    let mut cluster_request = ClusterRequest::new(batch());
-    let second = Duration::from_secs(1);
-    for node_request in cluster_request.next_requests(&mut topology) {
-        assert_eq!(node_request.timeout_share(second, true, 1), second / 2);
-        let silent = Err(BackendError::ambiguous(BackendErrorKind::Timeout, "nothing"));
-        if node_request.to == node(1) {
-            cluster_request.on_reply(&node_request, silent, &mut topology);
-        }
-    }
-    let next = ClusterRequest::new(batch()).next_requests(&mut topology);
-    assert_eq!(next.iter().map(|node_request| node_request.to.port).collect::<Vec<_>>(), [2, 1]);
-    assert_eq!(next[1].timeout_share(second, false, 0), second / 4);
-    assert_eq!(next[1].timeout_share(second, true, 0), second);
-}
-
-#[test]
 fn renewals_are_confirmed_per_node() {
     let mut topology = known();
     let names: Vec<String> = (0..20).map(|number| format!("k{number}")).collect();

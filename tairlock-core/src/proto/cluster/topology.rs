@@ -76,6 +76,8 @@ pub struct Topology {
     refresh_at: Timestamp,
 }
 
+/// The number of nodes that are asked for the slot map ahead of a seed, at most.
+const SEED_PLACE: usize = 2;
 const UNASSIGNED: u16 = u16::MAX;
 /// The shortest time between two refreshes. During a failover every request fails, and each makes the map stale.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
@@ -109,9 +111,18 @@ impl Topology {
     }
 
     /// Starts a refresh, and returns the nodes to fetch the slot map from, in order.
+    ///
+    /// A seed is always among the first, and a different one each time. A refresh has time for a few silent nodes only, and if
+    /// all nodes are gone, only a seed's name can lead to their successors.
     pub fn begin_refresh(&mut self, now: Timestamp) -> Vec<Address> {
         self.refresh_at = now + REFRESH_INTERVAL;
-        self.refresh_candidates()
+        let mut candidates = self.refresh_candidates();
+        if let Some(at) = candidates.iter().position(|address| Some(address) == self.seeds.first())
+        {
+            candidates[at.min(SEED_PLACE)..=at].rotate_right(1);
+            self.seeds.rotate_left(1);
+        }
+        candidates
     }
 
     /// Returns the number of updates. An error of a request that used an earlier map does not make this map stale.
@@ -268,6 +279,19 @@ mod tests {
         assert_eq!(topology.refresh_candidates(), first);
         topology.update(&[range(0, 8_000, &[1, 3]), range(8_001, 16_383, &[2, 4])]);
         assert_ne!(topology.refresh_candidates()[0], first[0]);
+    }
+
+    #[test]
+    fn each_seed_is_asked_early_although_all_nodes_are_silent() {
+        let mut topology = Topology::new(vec![node(100), node(101)]);
+        topology.update(&[range(0, 16_383, &(1..=20).collect::<Vec<_>>())]);
+        let gone = BackendError::new(BackendErrorKind::Timeout, "silent");
+        for address in topology.refresh_candidates() {
+            topology.failed(&address, topology.epoch(), &gone);
+        }
+        for seed in [100, 101, 100] {
+            assert_eq!(topology.begin_refresh(Timestamp::default())[SEED_PLACE], node(seed));
+        }
     }
 
     #[test]

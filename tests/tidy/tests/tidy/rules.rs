@@ -42,7 +42,7 @@ fn drivers_read_the_clients_clock(file: &File) -> Vec<String> {
     let inside = inside.iter().find_map(|folder| file.path.strip_prefix(folder));
     let folder = inside.and_then(|path| path.split('/').next());
     let is_free =
-        folder.is_none_or(|folder| ["backend", "io.rs", "runtime", "testing"].contains(&folder));
+        folder.is_none_or(|folder| ["io.rs", "network", "runtime", "testing"].contains(&folder));
     if is_free || file.name() == "tests.rs" {
         return Vec::new();
     }
@@ -136,7 +136,7 @@ fn each_rule_can_fail() {
     assert!(breaks(drivers_read_the_clients_clock, client, reads_the_clock));
     assert!(!breaks(
         drivers_read_the_clients_clock,
-        "tairlock/src/backend/mod.rs",
+        "tairlock/src/network/mod.rs",
         reads_the_clock
     ));
 

@@ -52,15 +52,11 @@ const FACES: [&str; 7] = [
 ];
 
 /// Items whose documentation differs, with the reason.
-const DIFFERENT: [(&str, &str); 6] = [
+const DIFFERENT: [(&str, &str); 5] = [
     ("ClientBuilder::cluster", "blocking clients have pools"),
     (
         "ClientBuilder::connect_timeout",
-        "redis-rs resolves names before its timeout begins in blocking code only",
-    ),
-    (
-        "ClientBuilder::response_timeout",
-        "blocking commands wait for a connection of the pool first",
+        "redis-rs tries the addresses of a name in turn in blocking code only",
     ),
     ("ClientBuilder::url", "`TCP_NODELAY` has another effect on a connection that many share"),
     ("ClientBuilder::wait_mode", "blocking listeners have two connections and a thread"),

@@ -1,0 +1,328 @@
+//! The backend for a cluster: connections to each of its nodes, and the dispatch of operations by slot.
+
+mod listener;
+mod plain_url;
+
+use std::{
+    collections::HashMap,
+    fmt,
+    future::poll_fn,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+pub use listener::Channels;
+use listener::ClusterListener;
+pub(super) use plain_url::ServerOrCluster;
+use redis::Client;
+
+use super::{
+    endpoint::{Settings, Source, unsent},
+    server::Server,
+};
+use crate::{
+    BackendError, BackendErrorKind, Key,
+    client::attempt::SharedAttempt,
+    dialect::{cluster_slots, parse_cluster_slots},
+    driver::{
+        backend::{Backend, Call, Connection, ConnectionRole, SharedConnection, measured},
+        concurrent::{Concurrent, join_all},
+        io::{BoxFuture, Executor, finished, timeout},
+        lock,
+    },
+    op::{Op, PubSubChannel, Response},
+    proto::{Address, ClusterRequest, NodeRequest, OnInvalidation, SlotRange, Topology},
+    redis::{address_of, connect_error, with_address},
+    time,
+    wait_queue::QueueSupport,
+};
+
+/// The backend of a [`Cluster`].
+#[derive(Debug)]
+pub(super) struct ClusterBackend(Arc<Cluster>);
+
+/// A cluster of servers of the Redis family.
+pub struct Cluster {
+    /// The settings of the connection to any node, whose address is replaced.
+    template: Client,
+    seeds: Vec<Address>,
+    settings: Settings,
+    topology: Mutex<Topology>,
+    refresh: Arc<SharedAttempt<()>>,
+    nodes: Mutex<HashMap<Address, Arc<Server>>>,
+}
+
+impl ClusterBackend {
+    /// Creates the backend from `seeds`: one node or more, on TCP. All nodes are reached with the settings of the first.
+    pub(super) fn new(seeds: &[Client], settings: Settings) -> Self {
+        let template = seeds[0].clone();
+        let seeds: Vec<_> = seeds.iter().filter_map(address_of).collect();
+        let (refresh, nodes) = (Arc::default(), Mutex::default());
+        let topology = Mutex::new(Topology::new(seeds.clone()));
+        Self(Arc::new(Cluster { template, seeds, settings, topology, refresh, nodes }))
+    }
+
+    fn for_role(&self, role: ConnectionRole) -> SharedConnection {
+        let executor = self.0.settings.io.executor();
+        Arc::new(ClusterConnection { cluster: Arc::clone(&self.0), role, executor })
+    }
+}
+
+impl Cluster {
+    /// Returns the node at `address`.
+    ///
+    /// # Errors
+    /// That of redis-rs, if it does not accept the address.
+    pub fn node(&self, address: &Address) -> Result<Arc<Server>, BackendError> {
+        let mut nodes = lock(&self.nodes);
+        if let Some(node) = nodes.get(address) {
+            return Ok(Arc::clone(node));
+        }
+        let source = if self.seeds.contains(address) {
+            let client = with_address(&self.template, address);
+            Source::Client(client.map_err(|error| connect_error(&error, &address.to_string()))?)
+        } else {
+            Source::Announced(address.clone(), self.template.clone())
+        };
+        let node = Arc::new(Server::new(source, self.settings.clone()));
+        nodes.insert(address.clone(), Arc::clone(&node));
+        Ok(node)
+    }
+
+    /// Returns the node that serves `key`, as far as it is known.
+    #[must_use]
+    pub fn primary_of(&self, key: &Key) -> Option<Address> {
+        lock(&self.topology).primary_of(key).cloned()
+    }
+
+    /// Has the slot map refreshed if it is stale, and waits for it for at most `limit`.
+    ///
+    /// A map that is known is used if a new one takes more than half of the time: it may still be right.
+    async fn refresh_topology(self: &Arc<Self>, limit: Duration) -> Result<(), BackendError> {
+        let is_known = {
+            let topology = lock(&self.topology);
+            if !topology.needs_refresh(time::now()) {
+                return Ok(());
+            }
+            topology.epoch() > 0
+        };
+        let (io, (outcome, lead)) = (&*self.settings.io, self.refresh.join());
+        if let Some(lead) = lead {
+            let cluster = Arc::clone(self);
+            // Renewals need the slot map too, and no task of the program may keep it from them.
+            io.spawn_background(Box::pin(
+                async move { lead.finish(cluster.fetch_topology().await) },
+            ));
+        }
+        let limit =
+            if is_known { limit / 2 } else { limit }.min(self.settings.timeouts.connect * 2);
+        match timeout(io, limit, finished(&outcome)).await {
+            _ if is_known => Ok(()),
+            Some(refreshed) => refreshed,
+            None => {
+                let text = format!("no node of the cluster returned its slot map within {limit:?}");
+                Err(BackendError::new(BackendErrorKind::Unreachable, text))
+            }
+        }
+    }
+
+    /// Asks the nodes for the slot map. The first reply counts.
+    ///
+    /// A silent node must not delay the others, and may still respond. So the next one is asked after a moment. Without any
+    /// reply, each request runs into its own timeout, which ends its connection: the next refresh then looks a seed's name up
+    /// again.
+    async fn fetch_topology(&self) -> Result<(), BackendError> {
+        let (io, total) = (&*self.settings.io, self.settings.timeouts.connect);
+        let refresh_at = lock(&self.topology).refresh_at();
+        io.sleep_until(refresh_at).await;
+        let mut candidates = lock(&self.topology).begin_refresh(time::now()).into_iter();
+        let (deadline, mut fetching) = (time::now() + total, Concurrent::default());
+        let mut last_error =
+            BackendError::new(BackendErrorKind::Unreachable, "no node of the cluster is known");
+        loop {
+            let next = candidates.next().filter(|_| time::now() < deadline);
+            let wait = if next.is_some() { total / 8 } else { Duration::MAX };
+            match next {
+                Some(source) => fetching.push(source.clone(), Box::pin(self.fetch_slots(source))),
+                None if fetching.is_empty() => return Err(unsent(last_error)),
+                None => {}
+            }
+            match timeout(io, wait, poll_fn(|cx| fetching.poll_next(cx))).await {
+                Some((source, Ok(ranges))) => {
+                    self.update_topology(&source, &ranges);
+                    return Ok(());
+                }
+                Some((source, Err(error))) => {
+                    let mut topology = lock(&self.topology);
+                    let epoch = topology.epoch();
+                    topology.failed(&source, epoch, &error);
+                    last_error = error;
+                }
+                None => {}
+            }
+        }
+    }
+
+    async fn fetch_slots(&self, source: Address) -> Result<Vec<SlotRange>, BackendError> {
+        let (node, limit) = (self.node(&source)?, self.settings.timeouts.response);
+        let connection = node.connection(ConnectionRole::Background, Duration::MAX).await?;
+        parse_cluster_slots(connection.send_batch(cluster_slots(), limit).await?.pop(), &source)
+    }
+
+    fn update_topology(&self, source: &Address, ranges: &[SlotRange]) {
+        let mut topology = lock(&self.topology);
+        topology.answered(source);
+        topology.update(ranges);
+        let known = topology.refresh_candidates();
+        drop(topology);
+        lock(&self.nodes).retain(|address, _| known.contains(address));
+    }
+
+    /// Sends `op` to the nodes that serve its keys, on the connections that `connections` has to them. All of it takes at
+    /// most `timeout`.
+    async fn dispatch(
+        self: &Arc<Self>,
+        connections: &dyn NodeConnections,
+        op: &Op,
+        timeout: Duration,
+    ) -> Result<Response, BackendError> {
+        let deadline = time::now() + timeout;
+        self.refresh_topology(op.connect_timeout(timeout)).await?;
+        let mut request = ClusterRequest::new(op.clone());
+        loop {
+            let parts = request.next_requests(&mut lock(&self.topology));
+            if parts.is_empty() {
+                return request.finish();
+            }
+            let (remaining, is_concurrent) = (deadline.since(time::now()), parts.len() > 1);
+            let sending =
+                parts.iter().map(|part| send(connections, part, is_concurrent, remaining));
+            let replies = join_all(sending.collect()).await;
+            let mut topology = lock(&self.topology);
+            for (part, reply) in parts.iter().zip(replies) {
+                request.on_reply(part, reply, &mut topology);
+            }
+        }
+    }
+}
+
+/// The connections to the nodes of a cluster.
+trait NodeConnections: Sync {
+    /// Returns the connection to the node at `address`, after waiting for it for at most `timeout`.
+    fn connection<'a>(
+        &'a self,
+        address: &'a Address,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<SharedConnection, BackendError>>;
+}
+
+/// Sends `request`. Connecting is part of `timeout`.
+fn send<'a>(
+    connections: &'a dyn NodeConnections,
+    request: &'a NodeRequest,
+    is_concurrent: bool,
+    timeout: Duration,
+) -> BoxFuture<'a, Result<Response, BackendError>> {
+    Box::pin(async move {
+        let connecting = connections.connection(&request.to, request.op.connect_timeout(timeout));
+        let (connection, remaining) = measured(connecting, timeout).await;
+        connection?.call(&request.op, Call { ask: request.ask, is_concurrent }, remaining).await
+    })
+}
+
+impl Backend for ClusterBackend {
+    fn connection(
+        &self,
+        role: ConnectionRole,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<SharedConnection, BackendError>> {
+        Box::pin(async move {
+            if let Some(connection) = self.open_connection(role) {
+                return Ok(connection);
+            }
+            self.0.settings.io.check_executor()?;
+            self.0.refresh_topology(timeout).await?;
+            Ok(self.for_role(role))
+        })
+    }
+
+    fn open_connection(&self, role: ConnectionRole) -> Option<SharedConnection> {
+        let is_known = lock(&self.0.topology).epoch() > 0;
+        is_known.then(|| self.for_role(role))
+    }
+
+    fn subscribe(
+        &self,
+        channel: PubSubChannel,
+        on_invalidation: OnInvalidation,
+    ) -> BoxFuture<'_, Result<SharedConnection, BackendError>> {
+        Box::pin(async move {
+            let listener = ClusterListener::new(&self.0, channel, on_invalidation);
+            self.0.refresh_topology(Duration::MAX).await?;
+            // If one node allows tracking, all of them do.
+            let first = lock(&self.0.topology).primaries().first().cloned();
+            if let Some(first) = first {
+                listener.connect(&first).await?;
+            }
+            Ok(Arc::new(listener) as SharedConnection)
+        })
+    }
+
+    fn queue_support(&self) -> QueueSupport {
+        QueueSupport::Unknown
+    }
+
+    fn node_of(&self, key: &Key) -> Option<Address> {
+        self.0.primary_of(key)
+    }
+
+    fn address(&self) -> String {
+        "the cluster".to_owned()
+    }
+}
+
+/// The connections to all nodes for one role on one executor.
+///
+/// The operation that undoes another is sent on the same connection, wherever the caller is.
+#[derive(Debug)]
+struct ClusterConnection {
+    cluster: Arc<Cluster>,
+    role: ConnectionRole,
+    executor: Executor,
+}
+
+impl NodeConnections for ClusterConnection {
+    fn connection<'a>(
+        &'a self,
+        address: &'a Address,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<SharedConnection, BackendError>> {
+        Box::pin(async move {
+            let node = self.cluster.node(address)?;
+            match node.open_in(self.role, Some(self.executor)) {
+                Some(connection) => Ok(connection),
+                None => node.connection(self.role, timeout).await,
+            }
+        })
+    }
+}
+
+impl Connection for ClusterConnection {
+    fn execute<'a>(
+        &'a self,
+        op: &'a Op,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Response, BackendError>> {
+        Box::pin(self.cluster.dispatch(self, op, timeout))
+    }
+
+    fn keeps_order(&self) -> bool {
+        self.cluster.settings.network.is_multiplexed()
+    }
+}
+
+impl fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(lock(&self.topology).refresh_candidates()).finish()
+    }
+}

@@ -1,0 +1,92 @@
+//! The backend for a server that may turn out to be a node of a cluster.
+
+use std::{fmt, slice, sync::Arc, time::Duration};
+
+use redis::Client;
+
+use super::ClusterBackend;
+use crate::{
+    BackendError, Confirm, Key,
+    doctor::Examination,
+    driver::{
+        backend::{Backend, ConnectionRole, SharedConnection},
+        io::BoxFuture,
+        redis::{
+            endpoint::{Settings, Source},
+            server::Server,
+        },
+    },
+    op::PubSubChannel,
+    proto::{Address, OnInvalidation, Redirects},
+    wait_queue::QueueSupport,
+};
+
+/// One server until its first redirect, and from then on the cluster that it is the seed of.
+pub(crate) struct ServerOrCluster {
+    server: Server,
+    cluster: ClusterBackend,
+    redirects: Arc<Redirects>,
+}
+
+impl ServerOrCluster {
+    pub(crate) fn new(client: Client, settings: Settings) -> Self {
+        let cluster = ClusterBackend::new(slice::from_ref(&client), settings.clone());
+        let redirects = Arc::new(Redirects::new(None));
+        let settings = Settings { redirects: Some(Arc::clone(&redirects)), ..settings };
+        let server = Server::new(Source::Client(client), settings);
+        Self { server, cluster, redirects }
+    }
+
+    fn current(&self) -> &dyn Backend {
+        if self.redirects.is_cluster() { &self.cluster } else { &self.server }
+    }
+}
+
+impl Backend for ServerOrCluster {
+    fn connection(
+        &self,
+        role: ConnectionRole,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<SharedConnection, BackendError>> {
+        self.current().connection(role, timeout)
+    }
+
+    fn open_connection(&self, role: ConnectionRole) -> Option<SharedConnection> {
+        self.current().open_connection(role)
+    }
+
+    fn subscribe(
+        &self,
+        channel: PubSubChannel,
+        on_invalidation: OnInvalidation,
+    ) -> BoxFuture<'_, Result<SharedConnection, BackendError>> {
+        self.current().subscribe(channel, on_invalidation)
+    }
+
+    fn queue_support(&self) -> QueueSupport {
+        self.current().queue_support()
+    }
+
+    fn node_of(&self, key: &Key) -> Option<Address> {
+        self.current().node_of(key)
+    }
+
+    /// Examines the server that was given, which is how each node of a cluster is examined.
+    fn diagnose(
+        &self,
+        timeout: Duration,
+        confirm: Option<Confirm>,
+    ) -> BoxFuture<'_, Result<Examination, BackendError>> {
+        self.server.diagnose(timeout, confirm)
+    }
+
+    fn address(&self) -> String {
+        self.current().address()
+    }
+}
+
+impl fmt::Debug for ServerOrCluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.current().fmt(f)
+    }
+}

@@ -1,0 +1,477 @@
+//! [`RedisConnection`]: one socket to a server: its opening, its login, and the operations on it.
+
+use std::{
+    fmt,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use redis::{Client, RedisError};
+
+use super::{
+    Dial, Wire,
+    endpoint::{Endpoint, Located, Source, unsent},
+};
+use crate::{
+    BackendError, BackendErrorKind,
+    client::attempt::SharedAttempt,
+    dialect::{self, Batch, Capabilities, ConnectionDetection, Exchange, Reply},
+    driver::{
+        backend::{Call, Connection},
+        io::{BoxFuture, finished},
+        lock,
+    },
+    op::{Op, Response},
+    proto::{ConnectPurpose, Generation, Invalidation, OnInvalidation},
+    redis::{
+        InvalidationSubscriber, Issued, address, connect_error, login_refusal, refusal,
+        refuses_hello, resp2, speaks_resp3, unused_key, without_lib_name,
+    },
+    telemetry::log_callback_failed,
+    time::{self, Timestamp},
+};
+
+/// A connection to a server whose capabilities are known.
+pub struct RedisConnection {
+    wire: Box<dyn Wire>,
+    endpoint: Arc<Endpoint>,
+    capabilities: Arc<Capabilities>,
+    generation: Generation,
+    opened_at: Timestamp,
+    last_reply: Mutex<Timestamp>,
+    is_closed: AtomicBool,
+    /// The credentials of the last login, if they expire.
+    login: Option<Mutex<Issued>>,
+    /// The server's `run_id`, in a quorum.
+    server_id: Option<Box<str>>,
+    /// The receiver of the news that the connection broke, if it tracks keys.
+    on_invalidation: Option<OnInvalidation>,
+    /// The connection that receives the invalidations, if this one cannot.
+    #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "it lives as long as the connection"))]
+    subscriber: Option<InvalidationSubscriber>,
+}
+
+/// Opening.
+impl RedisConnection {
+    pub(super) fn new(
+        wire: Box<dyn Wire>,
+        endpoint: &Arc<Endpoint>,
+        generation: Generation,
+        issued: Option<Issued>,
+    ) -> Self {
+        Self {
+            wire,
+            endpoint: Arc::clone(endpoint),
+            capabilities: Arc::default(),
+            generation,
+            opened_at: time::now(),
+            last_reply: Mutex::new(time::now()),
+            is_closed: AtomicBool::new(false),
+            login: issued.filter(Issued::expires).map(Mutex::new),
+            server_id: None,
+            on_invalidation: None,
+            subscriber: None,
+        }
+    }
+
+    /// Makes it a connection that tracks keys, whose invalidations `subscriber` receives, if there is one.
+    pub(super) fn tracking(
+        self,
+        on_invalidation: OnInvalidation,
+        subscriber: Option<InvalidationSubscriber>,
+    ) -> Self {
+        Self { on_invalidation: Some(on_invalidation), subscriber, ..self }
+    }
+
+    /// Opens a connection within the connect timeout, and finds out what its server can do.
+    ///
+    /// # Errors
+    /// The reason why there is none, with the server's address.
+    pub async fn open(endpoint: &Arc<Endpoint>, is_background: bool) -> Result<Self, BackendError> {
+        let open = async |deadline: Timestamp| {
+            let began = time::now();
+            let mut connection = match Self::open_detected(endpoint, is_background, deadline).await
+            {
+                // The password may have changed between the callback and the login.
+                Err(error) if endpoint.login.may_cure(&error) => {
+                    Self::open_detected(endpoint, is_background, deadline).await?
+                }
+                opened => opened?,
+            };
+            if let Some(member) = &endpoint.settings.member {
+                let replies = connection.send(dialect::server_info(), deadline).await?;
+                connection.server_id = dialect::parse_run_id(replies.first())?;
+                member.register(connection.server_id.as_deref())?;
+            }
+            endpoint.on_opened(&connection.capabilities, time::now().since(began));
+            Ok(connection)
+        };
+        let opened = endpoint.attempt(ConnectPurpose::Commands, open).await;
+        opened.map_err(|error| error.with_address(&endpoint.address()))
+    }
+
+    /// A proxy may close the first connections at a command that it does not know.
+    async fn open_detected(
+        endpoint: &Arc<Endpoint>,
+        is_background: bool,
+        deadline: Timestamp,
+    ) -> Result<Self, BackendError> {
+        loop {
+            let generation = endpoint.failovers.generation();
+            let (wire, client, issued) = match &endpoint.source {
+                Source::Given(given) => {
+                    (given.wire(deadline.since(time::now())).await?, None, None)
+                }
+                _ => {
+                    let located = endpoint.locate(deadline).await?;
+                    let wire = dial(endpoint, &located, is_background, deadline).await?;
+                    (wire, Some(located.client), located.issued)
+                }
+            };
+            let connection = Self::new(wire, endpoint, generation, issued);
+            if let Source::Sentinels(..) = endpoint.source {
+                connection.check_role(deadline).await?;
+            }
+            let mut detection = endpoint.detector.start(unused_key(endpoint.detector.prefix()));
+            let error = match connection.detect(&mut detection, deadline).await {
+                Ok(found) => return Ok(Self { capabilities: Arc::new(found), ..connection }),
+                Err(error) if error.kind() == BackendErrorKind::Unreachable => error,
+                Err(error) => return Err(error),
+            };
+            if matches!(&endpoint.source, Source::Given(given) if !given.reconnects()) {
+                let text = format!(
+                    "{error}; if the server closes the connection at a command that it does not know, set `command_set`"
+                );
+                return Err(BackendError::new(error.kind(), text));
+            }
+            if !detection.on_closed() {
+                let Some(client) = client else { return Err(error) };
+                return Err(explain(endpoint, client, error).await);
+            }
+        }
+    }
+
+    /// Checks that the server is a primary.
+    pub(super) async fn check_role(&self, deadline: Timestamp) -> Result<(), BackendError> {
+        dialect::parse_role(self.send(dialect::role(), deadline).await.map_err(unsent)?.first())
+    }
+
+    async fn detect(
+        &self,
+        detection: &mut ConnectionDetection<'_>,
+        deadline: Timestamp,
+    ) -> Result<Capabilities, BackendError> {
+        loop {
+            let replies = self.send(detection.next_batch(), deadline).await?;
+            if let Some(capabilities) = detection.on_replies(&replies)? {
+                return Ok(capabilities);
+            }
+        }
+    }
+}
+
+/// Operations.
+impl RedisConnection {
+    pub(super) fn capabilities(&self) -> &Capabilities {
+        &self.capabilities
+    }
+
+    pub(super) const fn generation(&self) -> &Generation {
+        &self.generation
+    }
+
+    pub(super) fn last_reply(&self) -> Timestamp {
+        *lock(&self.last_reply)
+    }
+
+    /// Returns whether messages arrive on this connection, as in RESP3.
+    #[cfg(feature = "cluster")]
+    pub(super) const fn receives_messages(&self) -> bool {
+        self.subscriber.is_none()
+    }
+
+    /// Makes later callers use another connection.
+    pub(super) fn close(&self) {
+        if !self.is_closed.swap(true, Ordering::Relaxed)
+            && let Some(on_invalidation) = &self.on_invalidation
+        {
+            on_invalidation(Invalidation::Disconnected);
+        }
+    }
+
+    /// Sends `batch`, and returns a reply for each of its commands.
+    pub(super) async fn send(
+        &self,
+        batch: Batch,
+        deadline: Timestamp,
+    ) -> Result<Vec<Reply>, BackendError> {
+        self.send_within(batch, deadline.since(time::now())).await
+    }
+
+    async fn send_within(
+        &self,
+        batch: Batch,
+        timeout: Duration,
+    ) -> Result<Vec<Reply>, BackendError> {
+        if batch.is_empty() {
+            return Ok(Vec::new());
+        }
+        let replies = self.wire.send(batch, timeout).await;
+        match &replies {
+            Ok(_) => *lock(&self.last_reply) = time::now(),
+            Err(error) => {
+                self.endpoint.distrust(self.last_reply());
+                if self.wire.is_broken() {
+                    // A timeout has been a pause already.
+                    if error.kind() != BackendErrorKind::Timeout {
+                        self.endpoint.on_broken(self.opened_at, None);
+                    }
+                    self.close();
+                }
+            }
+        }
+        replies
+    }
+
+    /// Makes the connection ready for operations at `now`, and returns what is left of `timeout`. `needs_check` says whether
+    /// one of them must not be the first command after this idle time.
+    pub(super) async fn prepare(
+        &self,
+        needs_check: impl FnOnce(Duration) -> bool,
+        now: Timestamp,
+        timeout: Duration,
+    ) -> Result<Duration, BackendError> {
+        self.generation.check_request()?;
+        if let Some(member) = &self.endpoint.settings.member {
+            member.register(self.server_id.as_deref())?;
+        }
+        let due = self.login.as_ref().and_then(|login| lock(login).take_due(now));
+        let needs_check = needs_check(now.since(self.last_reply()));
+        if due.is_none() && !needs_check {
+            return Ok(timeout);
+        }
+        // On the heap, because it is rare, and every operation's future would hold room for it.
+        let preparing = Box::pin(async {
+            if let Some(current) = due {
+                self.log_in_again(current, now + timeout).await?;
+            }
+            if needs_check {
+                self.send(dialect::ping(), now + timeout).await?;
+            }
+            Ok((now + timeout).since(time::now()))
+        });
+        preparing.await.map_err(unsent)
+    }
+
+    /// Replaces credentials that end soon. If there are no others, or the server rejects them, the connection stays in use:
+    /// it may be the only one that can renew a lease.
+    async fn log_in_again(&self, current: Issued, deadline: Timestamp) -> Result<(), BackendError> {
+        let (endpoint, limit) = (&self.endpoint, deadline.since(time::now()) / 8);
+        let Some(next) = endpoint.login.renew(endpoint.io(), &current, limit).await else {
+            return Ok(());
+        };
+        if let Some(command) = next.login_after(&current)
+            && let Some(Reply::Error(error)) = self.send(command, deadline).await?.first()
+        {
+            log_callback_failed(&endpoint.address(), error);
+        } else if let Some(login) = &self.login {
+            *lock(login) = next;
+        }
+        Ok(())
+    }
+
+    async fn execute_op(
+        &self,
+        op: &Op,
+        ask: bool,
+        timeout: Duration,
+    ) -> Result<Response, BackendError> {
+        let began = time::now();
+        let mut remaining = self.prepare(|idle| op.needs_check(idle), began, timeout).await?;
+        let mut exchange = Exchange::new(op, &self.capabilities).send_asking(ask);
+        loop {
+            let replies = self.send_within(exchange.next_batch(), remaining).await?;
+            if let Some(response) = exchange.on_replies(replies) {
+                self.on_response(&response);
+                return self.conclude(response);
+            }
+            remaining = (began + timeout).since(time::now());
+        }
+    }
+
+    /// Executes `ops`, each with or without `ASKING`, in shared round trips. Returns their responses, for
+    /// [`RedisConnection::conclude`].
+    pub(super) async fn exchange_all(
+        &self,
+        ops: &[(&Op, bool)],
+        timeout: Duration,
+    ) -> Vec<Result<Response, BackendError>> {
+        let begin =
+            |&(op, ask): &(&Op, bool)| Exchange::new(op, &self.capabilities).send_asking(ask);
+        let mut open: Vec<_> = ops.iter().map(begin).enumerate().collect();
+        let (deadline, mut done) = (time::now() + timeout, Vec::with_capacity(ops.len()));
+        while !open.is_empty() {
+            let batches: Vec<Batch> = open.iter().map(|(_, it)| it.next_batch()).collect();
+            let mut counts = batches.iter().map(Vec::len).collect::<Vec<_>>().into_iter();
+            match self.send(batches.into_iter().flatten().collect(), deadline).await {
+                Ok(replies) => {
+                    let mut replies = replies.into_iter();
+                    open.retain_mut(|(at, exchange)| {
+                        let own = replies.by_ref().take(counts.next().unwrap_or_default());
+                        let Some(response) = exchange.on_replies(own.collect()) else {
+                            return true;
+                        };
+                        self.on_response(&response);
+                        done.push((*at, response));
+                        false
+                    });
+                }
+                Err(error) => done.extend(open.drain(..).map(|(at, _)| (at, Err(error.clone())))),
+            }
+        }
+        done.sort_unstable_by_key(|(at, _)| *at);
+        done.into_iter().map(|(_, response)| response).collect()
+    }
+
+    /// Closes the connection if `response` shows that it is of no use any more.
+    fn on_response(&self, response: &Result<Response, BackendError>) {
+        self.generation.on_response(response);
+        if Response::is_readonly_replica(response) {
+            self.endpoint.on_broken(self.opened_at, response.as_ref().err());
+            return self.close();
+        }
+        let ends_connection = |response: &Result<Response, BackendError>| {
+            response.as_ref().is_err_and(|error| {
+                // An unexpected reply may be the reply to another command.
+                error.kind() == BackendErrorKind::UnexpectedReply
+                    || self.endpoint.login.may_cure(error)
+            })
+        };
+        match response {
+            Ok(Response::Batch(parts)) if parts.iter().any(ends_connection) => self.close(),
+            response if ends_connection(response) => self.close(),
+            _ => {}
+        }
+    }
+
+    /// Returns the response for the caller.
+    pub(super) fn conclude(
+        &self,
+        response: Result<Response, BackendError>,
+    ) -> Result<Response, BackendError> {
+        let response = match self.generation.check_response(response) {
+            Err(error) if self.endpoint.login.may_cure(&error) && !error.is_ambiguous() => {
+                // The caller tries again at once, on a connection that logs in anew.
+                let text = "the server has ended the login of the connection";
+                Err(BackendError::new(BackendErrorKind::Unreachable, text))
+            }
+            response => response,
+        };
+        match &self.endpoint.settings.redirects {
+            Some(redirects) => redirects.on_response(response, &self.generation),
+            None => response,
+        }
+    }
+}
+
+impl Connection for RedisConnection {
+    fn execute<'a>(
+        &'a self,
+        op: &'a Op,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Response, BackendError>> {
+        self.call(op, Call::default(), timeout)
+    }
+
+    fn call<'a>(
+        &'a self,
+        op: &'a Op,
+        call: Call,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Response, BackendError>> {
+        Box::pin(self.execute_op(op, call.ask, timeout))
+    }
+
+    fn send_batch(
+        &self,
+        batch: Batch,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Vec<Reply>, BackendError>> {
+        Box::pin(async move {
+            let remaining = self.prepare(|_| false, time::now(), timeout).await?;
+            let replies = self.send_within(batch, remaining).await?;
+            if matches!(replies.first(), Some(Reply::Error(it)) if self.endpoint.login.may_cure(it))
+            {
+                self.close();
+            }
+            Ok(replies)
+        })
+    }
+
+    fn is_broken(&self) -> bool {
+        self.is_closed.load(Ordering::Relaxed)
+            || self.wire.is_broken()
+            || self.generation.is_outdated()
+    }
+}
+
+impl fmt::Debug for RedisConnection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut f = f.debug_struct("RedisConnection");
+        f.field("capabilities", &self.capabilities).finish_non_exhaustive()
+    }
+}
+
+/// Connects to a server, without HELLO if the server refuses it.
+pub(super) async fn dial(
+    endpoint: &Endpoint,
+    Located { client, ip, .. }: &Located,
+    is_background: bool,
+    deadline: Timestamp,
+) -> Result<Box<dyn Wire>, BackendError> {
+    let dialing = async {
+        let order = |client| {
+            let timeout = deadline.since(time::now());
+            Dial { client, ip: *ip, is_background, on_push: None, timeout }
+        };
+        let (network, older) = (&endpoint.settings.network, resp2(client)?);
+        let client = &without_lib_name(client)?;
+        match network.dial(order(client)).await {
+            Err(error) if speaks_resp3(client) && refuses_hello(&error) => {
+                network.dial(order(&older)).await
+            }
+            dialed => dialed,
+        }
+    };
+    match dialing.await.map_err(|error| dial_error(&error, client)) {
+        Err(error) if error.kind() == BackendErrorKind::Auth => {
+            Err(explain(endpoint, client.clone(), error).await)
+        }
+        dialed => dialed,
+    }
+}
+
+pub(super) fn dial_error(error: &RedisError, client: &Client) -> BackendError {
+    let converted = connect_error(error, &address(client.get_connection_info()));
+    match error.is_timeout() {
+        true => BackendError::new(BackendErrorKind::Timeout, converted.to_string()),
+        false => converted,
+    }
+}
+
+/// Returns the server's own reason to refuse a connection if it gives one, otherwise `error`.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "an async connection of redis-rs drops a reply that comes before its command"
+)]
+async fn explain(endpoint: &Endpoint, client: Client, error: BackendError) -> BackendError {
+    let (outcome, lead) = Arc::<SharedAttempt<_>>::default().join();
+    let timeout = endpoint.timeouts().connect / 2;
+    let refusal = if error.kind() == BackendErrorKind::Auth { login_refusal } else { refusal };
+    let ask = move || lead.map(|lead| lead.finish(Ok(refusal(&client, timeout))));
+    drop(std::thread::Builder::new().name("tairlock-connect".into()).spawn(ask));
+    finished(&outcome).await.ok().flatten().unwrap_or(error)
+}

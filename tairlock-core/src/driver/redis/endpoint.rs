@@ -1,0 +1,294 @@
+//! [`Endpoint`]: what all connections to one server share: its address, the login, and one backoff.
+
+use std::{
+    fmt,
+    net::IpAddr,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use redis::Client;
+
+use super::{Given, Network};
+use crate::{
+    BackendError, BackendErrorKind,
+    client::config::ClientOptions,
+    dialect::{Capabilities, DetectionOptions, Detector},
+    driver::{
+        io::{Io, timeout},
+        lock,
+    },
+    options::Timeouts,
+    proto::{Address, ConnectBackoff, ConnectPurpose, Failovers, MemberIds, Redirects},
+    redis::{
+        Access, Issued, Login, SentinelWatch, address, connect_error, tls::choose_cryptography,
+    },
+    time::{self, Timestamp},
+    token::random_seed,
+};
+
+/// The settings of a client's connections.
+#[derive(Clone)]
+pub struct Settings {
+    pub(super) io: Arc<dyn Io>,
+    pub(super) network: Arc<dyn Network>,
+    pub(super) timeouts: Timeouts,
+    pub(super) detection: DetectionOptions,
+    pub(super) access: Access,
+    /// The server's place in a quorum.
+    pub(super) member: Option<Member>,
+    /// The reaction to a redirect, if the server is the client's only one.
+    pub(super) redirects: Option<Arc<Redirects>>,
+}
+
+impl Settings {
+    /// Creates the settings of a client with these options.
+    #[must_use]
+    pub fn new(
+        io: Arc<dyn Io>,
+        network: Arc<dyn Network>,
+        options: &ClientOptions,
+        access: Access,
+    ) -> Self {
+        choose_cryptography();
+        let (timeouts, detection) = (options.timeouts, options.detection());
+        Self { io, network, timeouts, detection, access, member: None, redirects: None }
+    }
+}
+
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Settings").field("timeouts", &self.timeouts).finish_non_exhaustive()
+    }
+}
+
+/// A server's place in a quorum.
+#[derive(Clone)]
+pub(super) struct Member {
+    pub(super) index: usize,
+    pub(super) ids: Arc<Mutex<MemberIds>>,
+    pub(super) addresses: Arc<[String]>,
+}
+
+impl Member {
+    /// Checks that the server with this `run_id` is no other member, which would vote twice.
+    pub(super) fn register(&self, run_id: Option<&str>) -> Result<(), BackendError> {
+        lock(&self.ids).register(self.index, run_id).map_err(|other| {
+            let text = format!("it is the same server as {}", self.addresses[other]);
+            BackendError::new(BackendErrorKind::Config, text)
+        })
+    }
+}
+
+/// The means of opening connections to a server.
+pub(super) enum Source {
+    /// The address that the program has named.
+    Client(Client),
+    /// The address that a node of a cluster has announced, with the other settings of the client.
+    #[cfg(feature = "cluster")]
+    Announced(Address, Client),
+    /// The address that sentinels name, with the other settings of the client.
+    Sentinels(SentinelWatch, Client),
+    /// The caller's own connection or pool.
+    Given(Arc<dyn Given>),
+}
+
+/// A server's address and login, at the time of one attempt to connect.
+pub(super) struct Located {
+    pub(super) client: Client,
+    /// As [`Dial::ip`](super::Dial::ip).
+    pub(super) ip: Option<IpAddr>,
+    /// The credentials in `client`, if a callback has provided them.
+    pub(super) issued: Option<Issued>,
+}
+
+/// One server, as all connections to it see it.
+pub struct Endpoint {
+    pub(super) source: Source,
+    pub(super) settings: Settings,
+    pub(super) detector: Detector,
+    pub(super) failovers: Arc<Failovers>,
+    pub(super) login: Login,
+    history: Mutex<History>,
+}
+
+struct History {
+    backoff: ConnectBackoff,
+    /// The last time that a connection was found dead or silent.
+    distrusted_at: Timestamp,
+    /// The capabilities that the last connection has found, and the time that it took to open.
+    last_opened: (Arc<Capabilities>, Duration),
+}
+
+impl Endpoint {
+    pub(super) fn new(source: Source, settings: Settings) -> Arc<Self> {
+        let failovers = match &source {
+            Source::Sentinels(watch, _) => Arc::clone(watch.failovers()),
+            _ => Arc::default(),
+        };
+        Self::with_failovers(source, settings, failovers)
+    }
+
+    fn with_failovers(source: Source, settings: Settings, failovers: Arc<Failovers>) -> Arc<Self> {
+        let history = Mutex::new(History {
+            backoff: ConnectBackoff::new(random_seed()),
+            distrusted_at: Timestamp::default(),
+            last_opened: Default::default(),
+        });
+        let (detector, login) =
+            (Detector::new(settings.detection.clone()), settings.access.login());
+        Arc::new(Self { source, settings, detector, failovers, login, history })
+    }
+
+    /// Returns the same server, with connections that come from `given`.
+    #[must_use]
+    pub fn through(&self, given: Arc<dyn Given>) -> Arc<Self> {
+        let failovers = Arc::clone(&self.failovers);
+        Self::with_failovers(Source::Given(given), self.settings.clone(), failovers)
+    }
+
+    /// Returns whether all connections are the caller's own.
+    #[must_use]
+    pub const fn is_given(&self) -> bool {
+        matches!(self.source, Source::Given(_))
+    }
+
+    /// Returns the timers and tasks of the client.
+    #[must_use]
+    pub fn io(&self) -> &dyn Io {
+        &*self.settings.io
+    }
+
+    /// Returns the timeouts of the client.
+    #[must_use]
+    pub const fn timeouts(&self) -> Timeouts {
+        self.settings.timeouts
+    }
+
+    /// Returns the server's address for messages, without a password.
+    #[must_use]
+    pub fn address(&self) -> String {
+        match &self.source {
+            Source::Client(client) => address(client.get_connection_info()),
+            #[cfg(feature = "cluster")]
+            Source::Announced(address, _) => address.to_string(),
+            Source::Sentinels(watch, _) => format!("{watch:?}"),
+            Source::Given(given) => given.name().to_owned(),
+        }
+    }
+
+    /// Returns the client with the server's current address, credentials and certificates.
+    ///
+    /// # Errors
+    /// That of the sentinels or of a callback.
+    pub async fn client(&self) -> Result<Client, BackendError> {
+        Ok(self.locate(time::now() + self.timeouts().connect).await?.client)
+    }
+
+    pub(super) async fn locate(&self, deadline: Timestamp) -> Result<Located, BackendError> {
+        let reach = |announced: &Address, template| {
+            let reached = self.settings.access.reach(template, announced);
+            reached.map_err(|error| connect_error(&error, &announced.to_string()))
+        };
+        let (client, ip) = match &self.source {
+            Source::Client(client) => (client.clone(), None),
+            #[cfg(feature = "cluster")]
+            Source::Announced(address, template) => reach(address, template)?,
+            Source::Sentinels(watch, template) => {
+                let primary = watch.primary(|reported, limit| timeout(self.io(), limit, reported));
+                reach(&primary.await?, template)?
+            }
+            Source::Given(given) => {
+                let text = format!("the client has only {}, and can open no other", given.name());
+                return Err(BackendError::new(BackendErrorKind::Unsupported, text));
+            }
+        };
+        let (client, issued) =
+            self.login.client(self.io(), &client, deadline.since(time::now())).await?;
+        Ok(Located { client, ip, issued })
+    }
+
+    /// Runs an attempt to connect when the backoff admits it. `connect` gets its deadline.
+    pub(super) async fn attempt<T, F: Future<Output = Result<T, BackendError>>>(
+        &self,
+        purpose: ConnectPurpose,
+        connect: impl FnOnce(Timestamp) -> F,
+    ) -> Result<T, BackendError> {
+        loop {
+            let admitted = lock(&self.history).backoff.admit(time::now());
+            match admitted {
+                Ok(()) => break,
+                Err(retry_at) => self.io().sleep_until(retry_at).await,
+            }
+        }
+        let (began, limit) = (time::now(), self.timeouts().connect);
+        let connected = match timeout(self.io(), limit, connect(began + limit)).await {
+            Some(Ok(connected)) => Ok(connected),
+            Some(Err(error)) if error.kind() != BackendErrorKind::Timeout => {
+                Err(self.login.explain(unsent(error)))
+            }
+            _ => Err(self.late(limit)),
+        };
+        let error = connected.as_ref().err();
+        lock(&self.history).backoff.on_attempt(purpose, error, began, time::now());
+        connected
+    }
+
+    /// Returns whether no attempt to connect has succeeded since the last failure.
+    pub(super) fn is_outage(&self) -> bool {
+        lock(&self.history).backoff.is_outage()
+    }
+
+    pub(super) fn on_opened(&self, capabilities: &Arc<Capabilities>, took: Duration) {
+        lock(&self.history).last_opened = (Arc::clone(capabilities), took);
+    }
+
+    /// Returns the capabilities that the last connection has found, and the time that it took to open.
+    pub(super) fn last_opened(&self) -> (Arc<Capabilities>, Duration) {
+        lock(&self.history).last_opened.clone()
+    }
+
+    /// Records that a connection broke, which was opened at `opened_at`. `refusal` is the server's, if it gave one.
+    pub(super) fn on_broken(&self, opened_at: Timestamp, refusal: Option<&BackendError>) {
+        lock(&self.history).backoff.on_broken(refusal, opened_at, time::now());
+    }
+
+    /// Records that a connection is dead or silent, which last replied at `last_reply`.
+    ///
+    /// A restart, or a firewall that forgets, ends all connections at once. Each would otherwise cost a caller its timeout.
+    pub(super) fn distrust(&self, last_reply: Timestamp) {
+        let mut history = lock(&self.history);
+        // A connection that was distrusted already proves nothing about those that have replied since.
+        if last_reply > history.distrusted_at {
+            history.distrusted_at = time::now();
+        }
+    }
+
+    /// Returns whether a connection that last replied at `last_reply` must be checked before it is used.
+    pub(super) fn distrusts(&self, last_reply: Timestamp) -> bool {
+        last_reply <= lock(&self.history).distrusted_at
+    }
+
+    /// Returns the error of a caller that got no connection within `timeout`: the reason, if it is known.
+    #[must_use]
+    pub fn no_connection(&self, timeout: Duration) -> BackendError {
+        let reason = lock(&self.history).backoff.reason(time::now());
+        reason.unwrap_or_else(|| self.late(timeout))
+    }
+
+    fn late(&self, timeout: Duration) -> BackendError {
+        let text = format!("{}: no connection within {timeout:?}", self.address());
+        BackendError::new(BackendErrorKind::Unreachable, text)
+    }
+}
+
+/// Returns the error of a command ahead of an operation as that of the operation, which was not sent.
+pub(super) fn unsent(error: BackendError) -> BackendError {
+    if error.is_ambiguous() { BackendError::new(error.kind(), error.to_string()) } else { error }
+}
+
+impl fmt::Debug for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Endpoint({})", self.address())
+    }
+}

@@ -1,0 +1,404 @@
+//! [`Pool`]: connections that carry one pipeline at a time: all blocking ones, and those that wait for replicas.
+//!
+//! A blocking caller that finds an idle connection uses it on its own thread. Every other request joins a queue, and the next
+//! free connection sends all that wait in one pipeline. So the size of a pool limits no rate. Tasks that depend on no caller
+//! send those pipelines, open connections, and check the ones that are distrusted.
+
+mod queue;
+pub(super) mod slots;
+
+use std::{
+    fmt,
+    future::poll_fn,
+    sync::{Arc, Mutex, MutexGuard, Weak},
+    time::Duration,
+};
+
+use queue::{Done, Job, JobQueue, Kind, Ticket, Work};
+use slots::{Pooled, Slot, Slots, Stack};
+
+use super::{confirm::ConfirmGroup, connection::RedisConnection, endpoint::Endpoint};
+use crate::{
+    BackendError, BackendErrorKind, Key,
+    dialect::{self, Batch, Reply},
+    driver::{
+        backend::{Call, Connection, SharedConnection},
+        io::{BoxFuture, timeout},
+        lock,
+    },
+    op::{Op, Response},
+    time::{self, Timestamp},
+};
+
+/// Connections to one server, opened on demand.
+pub struct Pool {
+    this: Weak<Self>,
+    endpoint: Arc<Endpoint>,
+    /// The only connection, if the pool must open none.
+    fixed: Option<Arc<RedisConnection>>,
+    size: usize,
+    slots: Box<dyn Slots>,
+    /// Has a clone in each connection.
+    open: Arc<()>,
+    state: Mutex<State>,
+}
+
+struct State {
+    queue: JobQueue,
+    /// The number of [`Checkout`]s, and of those among them that open a connection.
+    busy: usize,
+    opening: usize,
+    /// The last time that a connection came back in working order while jobs waited.
+    progress_at: Timestamp,
+}
+
+impl Pool {
+    /// Creates a pool of at most `size` connections. They stay open until they break, unless `slots` close them.
+    #[must_use]
+    pub fn new(endpoint: &Arc<Endpoint>, size: usize, slots: Option<Box<dyn Slots>>) -> Arc<Self> {
+        Self::create(endpoint, None, size, slots.unwrap_or_else(|| Box::new(Stack::default())))
+    }
+
+    /// Creates a pool that lets callers take turns on `connection`, and never replaces it.
+    pub(super) fn of(endpoint: &Arc<Endpoint>, connection: Arc<RedisConnection>) -> Arc<Self> {
+        Self::create(endpoint, Some(connection), 1, Box::new(Stack::default()))
+    }
+
+    fn create(
+        endpoint: &Arc<Endpoint>,
+        fixed: Option<Arc<RedisConnection>>,
+        size: usize,
+        slots: Box<dyn Slots>,
+    ) -> Arc<Self> {
+        let queue = JobQueue::new(endpoint.settings.member.is_some());
+        let state =
+            Mutex::new(State { queue, busy: 0, opening: 0, progress_at: Timestamp::default() });
+        let (endpoint, open) = (Arc::clone(endpoint), Arc::new(()));
+        Arc::new_cyclic(|this| Self {
+            this: this.clone(),
+            endpoint,
+            fixed,
+            size,
+            slots,
+            open,
+            state,
+        })
+    }
+
+    fn has_connection(&self) -> bool {
+        Arc::strong_count(&self.open) > 1
+    }
+
+    /// Returns the pool, if it has a connection.
+    #[must_use]
+    pub fn if_open(self: &Arc<Self>) -> Option<SharedConnection> {
+        self.has_connection().then(|| Arc::clone(self) as SharedConnection)
+    }
+
+    /// Returns the pool when it has a connection, within `timeout`.
+    ///
+    /// # Errors
+    /// The reason why there is none.
+    pub async fn connect(
+        self: &Arc<Self>,
+        timeout: Duration,
+    ) -> Result<SharedConnection, BackendError> {
+        self.submit(Work::Batch(Batch::new()), timeout).await?;
+        Ok(Arc::clone(self) as SharedConnection)
+    }
+
+    /// Checks an idle connection out, unless it would pass jobs that wait.
+    fn try_checkout(&self) -> Option<Checkout> {
+        let (pool, mut state) = (self.this.upgrade()?, lock(&self.state));
+        if !state.queue.is_empty() || state.busy == self.size {
+            return None;
+        }
+        let slot = self.idle_slot().filter(|slot| !self.distrusts(slot))?;
+        Some(Checkout::new(pool, &mut state, Some(slot)))
+    }
+
+    /// Returns the last used connection, after closing those that are broken.
+    fn idle_slot(&self) -> Option<Slot> {
+        loop {
+            let mut slot = self.slots.idle()?;
+            slot.take_if(|pooled| pooled.connection.is_broken());
+            if slot.is_some() {
+                return Some(slot);
+            }
+        }
+    }
+
+    fn distrusts(&self, slot: &Slot) -> bool {
+        slot.iter().any(|pooled| self.endpoint.distrusts(pooled.connection.last_reply()))
+    }
+
+    /// Queues `work`, and waits for its outcome.
+    ///
+    /// The server has `limit` for its reply. The time behind other jobs does not count while those get their replies.
+    async fn submit(&self, work: Work, limit: Duration) -> Result<Done, BackendError> {
+        let (queued_at, ticket, kind) = (time::now(), Arc::<Ticket>::default(), work.kind());
+        let _withdrawal = Withdrawal(self, &ticket);
+        {
+            let mut state = lock(&self.state);
+            state.queue.push(Job { work, timeout: limit, ticket: Arc::clone(&ticket) });
+            self.schedule(state);
+        }
+        let mut remaining = limit;
+        loop {
+            let outcome = poll_fn(|cx| ticket.poll(cx));
+            if let Some(outcome) = timeout(self.endpoint.io(), remaining, outcome).await {
+                return outcome;
+            }
+            let mut state = lock(&self.state);
+            let deadline = match (ticket.sent_at(), kind) {
+                // Each step has a timeout. A caller that left earlier would try again with its token, and the rollback of
+                // this attempt would then delete that grant.
+                (Some(_), Kind::Confirmed(..)) => Timestamp::NEVER,
+                (Some(sent_at), _) => sent_at + limit,
+                (None, _) => queued_at.max(state.progress_at) + limit,
+            };
+            remaining = deadline.since(time::now());
+            if remaining.is_zero() {
+                let unsent = state.queue.withdraw(&ticket);
+                drop(state);
+                if unsent.is_some() || ticket.sent_at().is_none() {
+                    return Err(self.endpoint.no_connection(limit));
+                }
+                let text = format!("no reply within {limit:?}");
+                return Err(BackendError::ambiguous(BackendErrorKind::Timeout, text));
+            }
+        }
+    }
+
+    /// Starts the tasks that the jobs need.
+    fn schedule(&self, mut state: MutexGuard<'_, State>) {
+        let mut tasks: Vec<BoxFuture<'static, ()>> = Vec::new();
+        while state.busy < self.size {
+            let first = state.queue.ready().next().map(|job| job.timeout);
+            let Some((limit, pool)) = first.and_then(|limit| Some((limit, self.this.upgrade()?)))
+            else {
+                break;
+            };
+            match self.idle_slot() {
+                Some(slot) if self.distrusts(&slot) => {
+                    tasks.push(Box::pin(Checkout::new(pool, &mut state, Some(slot)).check(limit)));
+                }
+                Some(slot) => {
+                    let mut checkout = Checkout::new(pool, &mut state, Some(slot));
+                    let (jobs, keys) = state.queue.take_group(time::now());
+                    checkout.keys = keys;
+                    tasks.push(Box::pin(checkout.send(jobs)));
+                }
+                None => {
+                    let most = if self.endpoint.is_outage() { 1 } else { self.size };
+                    if state.opening >= state.queue.ready().take(most).count() {
+                        break;
+                    }
+                    tasks.push(Box::pin(Checkout::new(pool, &mut state, None).open()));
+                }
+            }
+        }
+        drop(state);
+        tasks.into_iter().for_each(|task| self.endpoint.io().spawn_background(task));
+    }
+
+    async fn open(&self) -> Result<Slot, BackendError> {
+        let mut slot = self.slots.any()?;
+        if slot.is_none() {
+            let connection = match &self.fixed {
+                None => Arc::new(RedisConnection::open(&self.endpoint, true).await?),
+                Some(fixed) if !fixed.is_broken() => Arc::clone(fixed),
+                Some(_) => {
+                    let text = "the connection was closed after an error or a failover";
+                    return Err(BackendError::new(BackendErrorKind::Unreachable, text));
+                }
+            };
+            **slot = Some(Pooled { connection, _open: Arc::clone(&self.open) });
+        }
+        Ok(slot)
+    }
+}
+
+impl Connection for Pool {
+    fn execute<'a>(
+        &'a self,
+        op: &'a Op,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Response, BackendError>> {
+        self.call(op, Call::default(), timeout)
+    }
+
+    fn call<'a>(
+        &'a self,
+        op: &'a Op,
+        call: Call,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Response, BackendError>> {
+        Box::pin(async move {
+            if !call.is_concurrent
+                && !matches!(op, Op::Confirmed(_))
+                && self.endpoint.io().may_block()
+                && let Some(checkout) = self.try_checkout()
+                && let Some(connection) = checkout.connection()
+            {
+                return connection.call(op, call, timeout).await;
+            }
+            match Box::pin(self.submit(Work::Op(op.clone(), call.ask), timeout)).await? {
+                Done::Op(response) => Ok(response),
+                Done::Batch(_) => unreachable!("an operation ends with a response"),
+            }
+        })
+    }
+
+    fn send_batch(
+        &self,
+        batch: Batch,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Vec<Reply>, BackendError>> {
+        Box::pin(async move {
+            match self.submit(Work::Batch(batch), timeout).await? {
+                Done::Batch(replies) => Ok(replies),
+                Done::Op(_) => unreachable!("commands end with replies"),
+            }
+        })
+    }
+
+    fn is_broken(&self) -> bool {
+        self.fixed.as_ref().is_some_and(|fixed| fixed.is_broken())
+    }
+
+    fn keeps_order(&self) -> bool {
+        false
+    }
+}
+
+impl fmt::Debug for Pool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Pool({} connections to {})", self.size, self.endpoint.address())
+    }
+}
+
+/// Removes the job of a caller that has left from the queue.
+struct Withdrawal<'a>(&'a Pool, &'a Arc<Ticket>);
+
+impl Drop for Withdrawal<'_> {
+    fn drop(&mut self) {
+        if self.1.sent_at().is_none() {
+            // Dropped without the pool's lock, because that wakes the caller.
+            let job = lock(&self.0.state).queue.withdraw(self.1);
+            drop(job);
+        }
+    }
+}
+
+/// One of the pool's places, with its connection. Dropped, it serves the next jobs.
+struct Checkout {
+    pool: Arc<Pool>,
+    slot: Option<Slot>,
+    is_opening: bool,
+    /// The keys whose next jobs wait for this connection.
+    keys: Vec<Key>,
+}
+
+impl Checkout {
+    /// Takes a place for the connection in `slot`, or for a new one.
+    fn new(pool: Arc<Pool>, state: &mut State, slot: Option<Slot>) -> Self {
+        state.busy += 1;
+        state.opening += usize::from(slot.is_none());
+        Self { pool, is_opening: slot.is_none(), slot, keys: Vec::new() }
+    }
+
+    fn connection(&self) -> Option<&RedisConnection> {
+        self.slot.as_ref()?.iter().next().map(|pooled| &*pooled.connection)
+    }
+
+    async fn open(mut self) {
+        match self.pool.open().await {
+            Ok(slot) => self.slot = Some(slot),
+            // A server at its limit of clients still serves the jobs, on the connections that are open.
+            Err(_) if self.pool.has_connection() => {}
+            Err(error) => {
+                let jobs = lock(&self.pool.state).queue.take_all();
+                drop(self);
+                jobs.iter().for_each(|job| job.ticket.finish(|| Err(error.clone())));
+            }
+        }
+    }
+
+    /// Closes the connection unless it replies. That leaves time for a job whose timeout is `limit`, if the server is near.
+    async fn check(self, limit: Duration) {
+        let (endpoint, Some(connection)) = (&self.pool.endpoint, self.connection()) else { return };
+        let limit = (limit.min(endpoint.timeouts().response) / 4).max(endpoint.last_opened().1);
+        if connection.send(dialect::ping(), time::now() + limit).await.is_err() {
+            connection.close();
+        }
+    }
+
+    async fn send(self, jobs: Vec<Job>) {
+        let Some(connection) = self.connection() else { return };
+        let mut limit = jobs.iter().map(|job| job.timeout).max().unwrap_or_default();
+        if self.pool.endpoint.settings.member.is_some() {
+            // A member that is too late for one vote keeps its connection for the next.
+            limit = limit.max(self.pool.endpoint.timeouts().response);
+        }
+        let outcomes = match execute(connection, &jobs, limit).await {
+            Ok(outcomes) => outcomes,
+            Err(error) => (0..jobs.len()).map(|at| (at, Err(error.clone()))).collect(),
+        };
+        // First, so that a caller's next request finds the connection idle, and opens no other.
+        drop(self);
+        outcomes.into_iter().for_each(|(at, outcome)| jobs[at].ticket.finish(|| outcome));
+    }
+}
+
+impl Drop for Checkout {
+    fn drop(&mut self) {
+        let works = self.connection().is_some_and(|connection| !connection.is_broken());
+        if let Some(mut slot) = self.slot.take().filter(|_| !works) {
+            **slot = None;
+        }
+        let mut state = lock(&self.pool.state);
+        state.busy -= 1;
+        state.opening -= usize::from(self.is_opening);
+        state.queue.release(&self.keys);
+        if works && !self.is_opening && !state.queue.is_empty() {
+            state.progress_at = time::now();
+        }
+        self.pool.schedule(state);
+    }
+}
+
+/// Executes `jobs`, which are of one kind. Returns the outcomes that their callers do not have yet, each with its job's place.
+async fn execute(
+    connection: &RedisConnection,
+    jobs: &[Job],
+    limit: Duration,
+) -> Result<Vec<(usize, Result<Done, BackendError>)>, BackendError> {
+    let (mut ops, mut confirmed, mut outcomes) = (Vec::new(), Vec::new(), Vec::new());
+    for (at, job) in jobs.iter().enumerate() {
+        match &job.work {
+            Work::Op(Op::Confirmed(op), ask) => confirmed.push((&**op, *ask)),
+            Work::Op(op, ask) => ops.push((op, *ask)),
+            Work::Batch(batch) => {
+                let replies = connection.send_batch(batch.clone(), limit).await;
+                outcomes.push((at, replies.map(Done::Batch)));
+            }
+        }
+    }
+    if !outcomes.is_empty() {
+        return Ok(outcomes);
+    }
+    let needs_check = |idle| ops.iter().any(|(op, _)| op.needs_check(idle));
+    let limit = connection.prepare(needs_check, time::now(), limit).await?;
+    let responses = connection.exchange_all(&ops, limit).await.into_iter();
+    let mut ended: Vec<_> = responses.map(|it| connection.conclude(it)).enumerate().collect();
+    let mut group = ConfirmGroup::new(connection, &confirmed)?;
+    while !group.has_ended() {
+        // A busy lock is no reason to wait for replicas.
+        for (at, response) in ended {
+            jobs[at].ticket.finish(|| response.map(Done::Op));
+        }
+        ended = group.step().await;
+    }
+    Ok(ended.into_iter().map(|(at, response)| (at, response.map(Done::Op))).collect())
+}

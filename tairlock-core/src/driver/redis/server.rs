@@ -1,0 +1,177 @@
+//! [`Server`]: the backend for one server of the Redis family.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use super::{
+    Connections,
+    endpoint::{Endpoint, Settings, Source},
+    pool::Pool,
+    tracking::Tracking,
+};
+use crate::{
+    BackendError, BackendErrorKind, Confirm,
+    dialect::{diagnostic_batch, parse_diagnostics},
+    doctor::Examination,
+    driver::{
+        backend::{Backend, ConnectionRole, SharedConnection, measured},
+        io::{BoxFuture, Executor},
+    },
+    op::PubSubChannel,
+    proto::OnInvalidation,
+    redis::unused_key,
+    time,
+    wait_queue::QueueSupport,
+};
+
+/// The largest number of connections that wait for replicas, for grants and for renewals each. A request that finds all of
+/// them in use shares the next `WAIT` with all others that do.
+const CONFIRM_CONNECTIONS: usize = 8;
+
+/// A server of the Redis family.
+pub struct Server {
+    endpoint: Arc<Endpoint>,
+    connections: Box<dyn Connections>,
+    confirmed_commands: Arc<Pool>,
+    confirmed_background: Arc<Pool>,
+}
+
+impl Server {
+    pub(super) fn new(source: Source, settings: Settings) -> Self {
+        let endpoint = Endpoint::new(source, settings);
+        Self {
+            connections: endpoint.settings.network.connections(&endpoint),
+            confirmed_commands: Pool::new(&endpoint, CONFIRM_CONNECTIONS, None),
+            confirmed_background: Pool::new(&endpoint, CONFIRM_CONNECTIONS, None),
+            endpoint,
+        }
+    }
+
+    /// Returns the server's address and login.
+    #[must_use]
+    pub const fn endpoint(&self) -> &Arc<Endpoint> {
+        &self.endpoint
+    }
+
+    const fn confirm_pool(&self, role: ConnectionRole) -> Option<&Arc<Pool>> {
+        match role {
+            ConnectionRole::Commands | ConnectionRole::Background => None,
+            ConnectionRole::ConfirmedCommands => Some(&self.confirmed_commands),
+            ConnectionRole::ConfirmedBackground => Some(&self.confirmed_background),
+        }
+    }
+
+    /// Returns the connection for `role` on `executor`, or on any one, if it is open.
+    pub(super) fn open_in(
+        &self,
+        role: ConnectionRole,
+        executor: Option<Executor>,
+    ) -> Option<SharedConnection> {
+        self.confirm_pool(role)
+            .map_or_else(|| self.connections.open_in(role, executor), Pool::if_open)
+    }
+
+    async fn connect(
+        &self,
+        role: ConnectionRole,
+        timeout: Duration,
+    ) -> Result<SharedConnection, BackendError> {
+        if let Some(connection) = self.open_connection(role) {
+            return Ok(connection);
+        }
+        // The server may refuse the background a connection of its own, or be slow to open it. A renewal then uses one that
+        // is open.
+        let substitute = match role {
+            ConnectionRole::Background => self.open_in(ConnectionRole::Commands, None),
+            ConnectionRole::ConfirmedBackground => self.confirmed_commands.if_open(),
+            ConnectionRole::Commands | ConnectionRole::ConfirmedCommands => None,
+        };
+        let limit = timeout.min(self.endpoint.timeouts().response) / 4;
+        let timeout = if substitute.is_some() { limit } else { timeout };
+        let connected = match self.confirm_pool(role) {
+            Some(_) if self.endpoint.is_given() => {
+                let text = format!(
+                    "confirmation needs connections of the client's own beside {}, because waiting for replicas blocks \
+                     them; build the client by `url` or `redis_client`",
+                    self.address()
+                );
+                Err(BackendError::new(BackendErrorKind::Unsupported, text))
+            }
+            Some(pool) => pool.connect(timeout).await,
+            None => self.connections.connect(role, timeout).await,
+        };
+        connected.or_else(|error| substitute.ok_or(error))
+    }
+}
+
+impl Backend for Server {
+    fn connection(
+        &self,
+        role: ConnectionRole,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<SharedConnection, BackendError>> {
+        Box::pin(self.connect(role, timeout))
+    }
+
+    fn open_connection(&self, role: ConnectionRole) -> Option<SharedConnection> {
+        self.confirm_pool(role).map_or_else(|| self.connections.open(role), Pool::if_open)
+    }
+
+    fn subscribe(
+        &self,
+        channel: PubSubChannel,
+        on_invalidation: OnInvalidation,
+    ) -> BoxFuture<'_, Result<SharedConnection, BackendError>> {
+        Box::pin(async move {
+            Ok(Tracking::open(&self.endpoint, Some(channel), on_invalidation).await?.connection)
+        })
+    }
+
+    fn queue_support(&self) -> QueueSupport {
+        QueueSupport::Full
+    }
+
+    fn ensure_connected(&self) -> BoxFuture<'_, Result<(), BackendError>> {
+        Box::pin(async move {
+            let connection = self.connect(ConnectionRole::Commands, Duration::MAX).await?;
+            let settings = &self.endpoint.settings;
+            if let Some(redirects) = &settings.redirects
+                && let Some(probe) = redirects.probe(&settings.detection.prefix)
+            {
+                let response = connection.execute(&probe, settings.timeouts.response).await;
+                redirects.on_probe(&response, &self.address());
+            }
+            Ok(())
+        })
+    }
+
+    fn diagnose(
+        &self,
+        timeout: Duration,
+        confirm: Option<Confirm>,
+    ) -> BoxFuture<'_, Result<Examination, BackendError>> {
+        Box::pin(async move {
+            let key = unused_key(self.endpoint.detector.prefix()).ok_or_else(|| {
+                let text = "the prefix leaves no room for a key to examine; shorten it";
+                BackendError::new(BackendErrorKind::Config, text)
+            })?;
+            let connecting = self.connect(ConnectionRole::Commands, timeout);
+            let (connection, remaining) = measured(connecting, timeout).await;
+            let (sent_unix, sent) = (time::unix_micros(), time::now());
+            let replies = connection?.send_batch(diagnostic_batch(&key), remaining).await?;
+            let (round_trip, (capabilities, _)) =
+                (time::now().since(sent), self.endpoint.last_opened());
+            let found = parse_diagnostics(&replies, &capabilities, sent_unix, round_trip);
+            Ok(Examination::of_server(self.address(), found, confirm))
+        })
+    }
+
+    fn address(&self) -> String {
+        self.endpoint.address()
+    }
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Server({})", self.address())
+    }
+}

@@ -1,0 +1,124 @@
+//! Connections on which the server tracks keys, and the receipt of its invalidations.
+
+use std::sync::{Arc, Weak};
+
+use super::{
+    Dial,
+    connection::{RedisConnection, dial, dial_error},
+    endpoint::{Endpoint, Located},
+    pool::Pool,
+};
+use crate::{
+    BackendError, dialect,
+    driver::{
+        backend::{Connection, SharedConnection},
+        io::timeout,
+    },
+    op::PubSubChannel,
+    proto::{ConnectPurpose, Invalidation, OnInvalidation, heartbeat_interval},
+    redis::{InvalidationSubscriber, refuses_hello, resp2, resp3},
+    time::{self, Timestamp},
+};
+
+/// A connection that tracks the keys which are queried on it. It does not reconnect, because the invalidations of keys that
+/// were queried before would be missed.
+#[derive(Clone)]
+pub(super) struct Tracking {
+    pub(super) connection: SharedConnection,
+    /// Whether messages arrive on the connection itself, as in RESP3.
+    #[cfg(feature = "cluster")]
+    pub(super) receives_messages: bool,
+}
+
+impl Tracking {
+    /// Opens the connection. Without a channel, it receives only invalidations.
+    pub(super) async fn open(
+        endpoint: &Arc<Endpoint>,
+        channel: Option<PubSubChannel>,
+        on_invalidation: OnInvalidation,
+    ) -> Result<Self, BackendError> {
+        let connect = |deadline| connect(endpoint, channel, on_invalidation, deadline);
+        let connection = Arc::new(endpoint.attempt(ConnectPurpose::Tracking, connect).await?);
+        // Outside the attempt, whose failure would delay the connections for commands.
+        if connection.generation().needs_role_check() {
+            connection.check_role(time::now() + endpoint.timeouts().connect).await?;
+        }
+        Ok(Self {
+            #[cfg(feature = "cluster")]
+            receives_messages: connection.receives_messages(),
+            connection: if endpoint.settings.network.is_multiplexed() {
+                let watching = watch(Arc::downgrade(&connection), Arc::clone(endpoint));
+                endpoint.io().spawn_background(Box::pin(watching));
+                connection
+            } else {
+                Pool::of(endpoint, connection)
+            },
+        })
+    }
+}
+
+/// In RESP3 the connection receives the invalidations itself; in RESP2 a second connection does.
+async fn connect(
+    endpoint: &Arc<Endpoint>,
+    channel: Option<PubSubChannel>,
+    on_invalidation: OnInvalidation,
+    deadline: Timestamp,
+) -> Result<RedisConnection, BackendError> {
+    let generation = endpoint.failovers.generation();
+    let Located { client, ip, issued } = endpoint.locate(deadline).await?;
+    let (network, failed) = (&endpoint.settings.network, |error| dial_error(&error, &client));
+    let mut pushed = None;
+    if network.is_multiplexed() {
+        let on_push = Some(generation.filter(Arc::clone(&on_invalidation)));
+        let (client, timeout) = (&resp3(&client).map_err(failed)?, deadline.since(time::now()));
+        match network.dial(Dial { client, ip, is_background: true, on_push, timeout }).await {
+            Ok(wire) => pushed = Some(wire),
+            Err(error) if refuses_hello(&error) => {}
+            Err(error) => return Err(failed(error)),
+        }
+    }
+    let (wire, subscriber, subscribed, channel) = match pushed {
+        Some(wire) => (wire, None, None, channel),
+        None => {
+            let older = Located { client: resp2(&client).map_err(failed)?, ip, issued: None };
+            let subscriber = InvalidationSubscriber::open(
+                &older.client,
+                endpoint.timeouts().connect,
+                channel,
+                generation.clone(),
+                Arc::clone(&on_invalidation),
+            )?;
+            let wire = dial(endpoint, &older, true, deadline).await?;
+            let subscribed = subscriber.opened().await?;
+            (wire, Some(subscriber), Some(subscribed), None)
+        }
+    };
+    let connection = RedisConnection::new(wire, endpoint, generation, issued);
+    let commands = dialect::enable_tracking(subscribed.map(|of| of.id), channel.as_ref());
+    let replies = connection.send(commands, deadline).await?;
+    dialect::check_tracking(replies.first())?;
+    if subscribed.map_or_else(|| dialect::is_subscribed(replies.get(1)), |of| of.has_channel) {
+        on_invalidation(Invalidation::Subscribed);
+    }
+    Ok(connection.tracking(on_invalidation, subscriber))
+}
+
+/// Checks a tracking connection whenever it is silent for long, and reports its loss or a failover. Ends with the
+/// connection.
+async fn watch(connection: Weak<RedisConnection>, endpoint: Arc<Endpoint>) {
+    let (io, limit) = (Arc::clone(&endpoint.settings.io), endpoint.timeouts().connect);
+    // The sentinels' threads end with the endpoint, which this task must not keep.
+    drop(endpoint);
+    while let Some(open) = connection.upgrade() {
+        let failover = open.generation().listen();
+        let due = open.last_reply() + heartbeat_interval(limit);
+        if open.is_broken() {
+            return open.close();
+        } else if time::now() < due {
+            drop(open);
+            timeout(&*io, due.since(time::now()), failover).await;
+        } else if open.send_batch(dialect::ping(), limit).await.is_err() {
+            return open.close();
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The backend of one machine of a test: the embedded server, with the faults that the test asks for.
+
+use std::{
+    fmt,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
+
+use super::{
+    backend::{Backend, Connection, ConnectionRole, SharedConnection},
+    io::BoxFuture,
+    memory::MemoryBackend,
+};
+use crate::{
+    BackendError, Confirm,
+    doctor::Examination,
+    op::{Op, PubSubChannel, Response},
+    proto::OnInvalidation,
+    testing::{Delivery, TestServer},
+    time::virtual_clock::VirtualClock,
+    wait_queue::QueueSupport,
+};
+
+/// Returns the backend for `machine`.
+#[must_use]
+pub fn backend(server: &Arc<TestServer>, machine: &str) -> Arc<dyn Backend> {
+    let store = MemoryBackend::new(Arc::clone(server.store()));
+    Arc::new(TestBackend { server: Arc::clone(server), machine: machine.into(), store })
+}
+
+struct TestBackend {
+    server: Arc<TestServer>,
+    machine: Arc<str>,
+    store: MemoryBackend,
+}
+
+impl TestBackend {
+    fn wrap(&self, connection: SharedConnection) -> SharedConnection {
+        let (server, machine) = (Arc::clone(&self.server), Arc::clone(&self.machine));
+        Arc::new(TestConnection { server, machine, connection })
+    }
+}
+
+impl Backend for TestBackend {
+    fn connection(
+        &self,
+        role: ConnectionRole,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<SharedConnection, BackendError>> {
+        Box::pin(async move {
+            let connection = self.store.connection(role, timeout).await?;
+            Ok(self.wrap(connection))
+        })
+    }
+
+    fn open_connection(&self, role: ConnectionRole) -> Option<SharedConnection> {
+        Some(self.wrap(self.store.open_connection(role)?))
+    }
+
+    fn subscribe(
+        &self,
+        channel: PubSubChannel,
+        on_invalidation: OnInvalidation,
+    ) -> BoxFuture<'_, Result<SharedConnection, BackendError>> {
+        Box::pin(async move {
+            let connection = self.store.subscribe(channel, on_invalidation).await?;
+            Ok(self.wrap(connection))
+        })
+    }
+
+    fn queue_support(&self) -> QueueSupport {
+        self.store.queue_support()
+    }
+
+    fn diagnose(
+        &self,
+        timeout: Duration,
+        confirm: Option<Confirm>,
+    ) -> BoxFuture<'_, Result<Examination, BackendError>> {
+        self.store.diagnose(timeout, confirm)
+    }
+
+    fn address(&self) -> String {
+        self.store.address()
+    }
+}
+
+impl fmt::Debug for TestBackend {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TestBackend").field("machine", &self.machine).finish_non_exhaustive()
+    }
+}
+
+/// A connection of a machine, on which faults happen.
+struct TestConnection {
+    server: Arc<TestServer>,
+    machine: Arc<str>,
+    connection: SharedConnection,
+}
+
+impl Connection for TestConnection {
+    fn execute<'a>(
+        &'a self,
+        op: &'a Op,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Response, BackendError>> {
+        Box::pin(async move {
+            let clock = self.server.clock();
+            // The background tasks that were woken come first, before the command and after it, so that a run replays.
+            clock.wait_for_background();
+            let execute = |op: &Op| {
+                let mut cx = Context::from_waker(Waker::noop());
+                match self.connection.execute(op, timeout).as_mut().poll(&mut cx) {
+                    Poll::Ready(reply) => reply,
+                    Poll::Pending => unreachable!("the embedded server replies at once"),
+                }
+            };
+            let Delivery { at, reply } = self.server.deliver(&self.machine, op, timeout, execute);
+            clock.wait_for_background();
+            if at > clock.now() {
+                VirtualClock::sleep_until(clock, at).await;
+            }
+            reply
+        })
+    }
+}
+
+impl fmt::Debug for TestConnection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TestConnection").field("machine", &self.machine).finish_non_exhaustive()
+    }
+}

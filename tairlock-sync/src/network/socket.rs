@@ -1,0 +1,134 @@
+//! [`Socket`]: a blocking connection of redis-rs, whose commands have deadlines.
+
+use std::{
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use redis::{RedisResult, Value};
+use tairlock_core::{
+    dialect::{Batch, Reply},
+    driver::{BoxFuture, redis::Wire},
+    redis::{command, command_error, pipeline, reply},
+    sync::lock_ignoring_poison,
+};
+
+use crate::{BackendError, BackendErrorKind};
+
+/// The minimum timeout of a socket: zero means none.
+const MIN_SOCKET_TIMEOUT: Duration = Duration::from_millis(1);
+/// The time by which the timeout of a socket may be too long. The kernel's timers for sockets are no finer.
+const SOCKET_TIMEOUT_SLACK: Duration = Duration::from_millis(1);
+
+/// A connection that one thread uses at a time.
+///
+/// After an error it is not used again: a reply that is still to come would be taken for the reply to a later command.
+/// redis-rs counts such replies and skips them, but a lock's reply decides who holds it, and a count is no proof.
+pub(super) struct Socket {
+    session: Mutex<Session>,
+    is_broken: AtomicBool,
+}
+
+impl Socket {
+    pub(super) const fn new(connection: redis::Connection) -> Self {
+        let session = Mutex::new(Session { connection, socket_timeout: None });
+        Self { session, is_broken: AtomicBool::new(false) }
+    }
+
+    /// Sends `batch`, and reads its replies within `timeout`.
+    pub(super) fn round_trip(&self, batch: &Batch, timeout: Duration) -> RedisResult<Vec<Reply>> {
+        let (mut session, deadline) =
+            (lock_ignoring_poison(&self.session), Instant::now() + timeout);
+        if self.is_broken() {
+            return Err(std::io::Error::other("the connection was closed after an error").into());
+        }
+        let sent = session.set_socket_timeout(timeout).and_then(|()| session.write(batch));
+        let replies = sent.and_then(|()| session.read(batch.len(), deadline));
+        self.is_broken.store(replies.is_err(), Ordering::Relaxed);
+        replies
+    }
+}
+
+impl Wire for Socket {
+    fn send(
+        &self,
+        batch: Batch,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Vec<Reply>, BackendError>> {
+        Box::pin(async move {
+            self.round_trip(&batch, timeout).map_err(|error| match error.is_timeout() {
+                true => BackendError::ambiguous(
+                    BackendErrorKind::Timeout,
+                    format!("no reply within {timeout:?}"),
+                ),
+                false => command_error(&error),
+            })
+        })
+    }
+
+    fn is_broken(&self) -> bool {
+        self.is_broken.load(Ordering::Relaxed)
+    }
+}
+
+struct Session {
+    connection: redis::Connection,
+    /// The timeouts of the socket; `None` if they are unknown.
+    socket_timeout: Option<Duration>,
+}
+
+impl Session {
+    fn write(&mut self, batch: &Batch) -> RedisResult<()> {
+        let packed = match batch.as_slice() {
+            [] => return Ok(()),
+            [only] => command(only).get_packed_command(),
+            _ => pipeline(batch).get_packed_pipeline(),
+        };
+        self.connection.send_packed_command(&packed)
+    }
+
+    fn read(&mut self, expected: usize, deadline: Instant) -> RedisResult<Vec<Reply>> {
+        let mut replies = Vec::with_capacity(expected);
+        while replies.len() < expected {
+            match self.connection.recv_response()? {
+                Value::Push { .. } => {}
+                value => replies.push(reply(value)),
+            }
+            if replies.len() < expected {
+                self.shrink_timeout(deadline)?;
+            }
+        }
+        Ok(replies)
+    }
+
+    /// Sets the timeouts of the socket, unless they are close to `timeout`. That takes two system calls, and the time that
+    /// remains for an operation is a few microseconds different each time.
+    fn set_socket_timeout(&mut self, timeout: Duration) -> RedisResult<()> {
+        let timeout = timeout.max(MIN_SOCKET_TIMEOUT);
+        let is_close = |set: Duration| set >= timeout && set - timeout <= SOCKET_TIMEOUT_SLACK;
+        if !self.socket_timeout.is_some_and(is_close) {
+            let timeout = timeout + SOCKET_TIMEOUT_SLACK / 2;
+            self.socket_timeout = None;
+            self.connection.set_read_timeout(Some(timeout))?;
+            self.connection.set_write_timeout(Some(timeout))?;
+            self.socket_timeout = Some(timeout);
+        }
+        Ok(())
+    }
+
+    /// Reduces the timeouts of the socket to the time that remains, once more than an eighth is used up: a timeout is for
+    /// one read, the deadline for all of them.
+    fn shrink_timeout(&mut self, deadline: Instant) -> RedisResult<()> {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        if remaining.is_zero() {
+            return Err(std::io::Error::from(std::io::ErrorKind::TimedOut).into());
+        }
+        match self.socket_timeout {
+            Some(set) if remaining >= set - set / 8 => Ok(()),
+            _ => self.set_socket_timeout(remaining),
+        }
+    }
+}

@@ -1,0 +1,3 @@
+//! The backends of the core.
+
+pub(crate) use tairlock_core::driver::{backend::*, memory};

@@ -1,0 +1,257 @@
+//! Automatic pipelining: commands of concurrent callers share one write and one read.
+//!
+//! The batch of a single caller is sent at once. Those of several are queued, and a task of its own sends the queue after
+//! the tasks that are ready had their turn. No caller depends on the future of another one.
+
+use std::{
+    collections::VecDeque,
+    io,
+    pin::pin,
+    sync::{Arc, Mutex},
+};
+
+use event_listener::Event;
+use futures_channel::oneshot;
+use futures_util::future::{Either, poll_immediate, select};
+use redis::{RedisError, RedisResult};
+use tairlock_core::{
+    dialect::{Batch, Command, Reply},
+    driver::yield_now,
+    sync::lock_ignoring_poison,
+};
+
+use super::raw::RawConnection;
+use crate::runtime::Runtime;
+
+/// The limits of a pipeline, so that its first commands do not wait long for the replies to the last. A batch that
+/// exceeds them is sent alone.
+const MAX_COMMANDS: usize = 128;
+const MAX_BYTES: usize = 64 * 1024;
+
+/// The largest number of pipelines under way. redis-rs accepts 50 at once, and only then is their order certain.
+const MAX_IN_FLIGHT: usize = 32;
+
+/// The largest number of commands under way. Tair's proxy refuses the requests of a connection beyond 1,000 pending ones, and
+/// a few commands go past the queue.
+const MAX_PENDING: usize = 900;
+
+/// A connection whose concurrent callers share pipelines. The server executes batches in the order in which they were
+/// first polled.
+pub(super) struct AutoPipeline {
+    shared: Arc<Shared>,
+    /// Whether concurrent batches are gathered. Those of the background must not depend on the program's tasks, so they are
+    /// queued only while too many commands are under way.
+    gathers: bool,
+}
+
+struct Shared {
+    raw: RawConnection,
+    queue: Mutex<Queue>,
+    /// Notified when the connection is given up, which ends the tasks that wait for its replies.
+    closed: Event,
+}
+
+#[derive(Default)]
+struct Queue {
+    requests: VecDeque<Request>,
+    /// Whether a task is about to send the first requests.
+    is_scheduled: bool,
+    /// Whether the last pipeline had several callers. Others are then likely to follow, and a batch waits for them.
+    is_shared: bool,
+    /// The number of pipelines under way, and of their commands.
+    in_flight: usize,
+    pending: usize,
+}
+
+impl Queue {
+    /// Returns whether so many further commands may be sent.
+    const fn has_room_for(&self, commands: usize) -> bool {
+        self.pending == 0 || self.pending + commands <= MAX_PENDING
+    }
+}
+
+/// A batch that waits to be sent.
+struct Request {
+    batch: Batch,
+    reply_to: oneshot::Sender<RedisResult<Vec<Reply>>>,
+}
+
+impl AutoPipeline {
+    pub(super) fn new(raw: RawConnection, gathers: bool) -> Self {
+        let shared = Shared { raw, queue: Mutex::default(), closed: Event::new() };
+        Self { shared: Arc::new(shared), gathers }
+    }
+
+    /// Returns the connection, for commands that must not wait for others.
+    pub(super) fn raw(&self) -> &RawConnection {
+        &self.shared.raw
+    }
+
+    /// Sends `batch`, and returns a reply for each of its commands.
+    pub(super) async fn send_batch(&self, batch: Batch) -> RedisResult<Vec<Reply>> {
+        let shared = &self.shared;
+        let Some(runtime) = Runtime::current() else {
+            return shared.raw.send_batch(batch).await;
+        };
+        if let Some(in_flight) = shared.start_direct(batch.len(), self.gathers) {
+            let _direct = Direct(shared, Some(in_flight));
+            return shared.raw.send_batch(batch).await;
+        }
+        let (reply_to, replied) = oneshot::channel();
+        shared.enqueue(Request { batch, reply_to }, runtime);
+        replied.await.unwrap_or_else(|_| Err(given_up()))
+    }
+}
+
+impl Drop for AutoPipeline {
+    fn drop(&mut self) {
+        self.shared.closed.notify(usize::MAX);
+    }
+}
+
+impl Shared {
+    /// Returns the permission to send past the queue, if that is empty. With `gathers`, the caller must be the only one.
+    fn start_direct(&self, commands: usize, gathers: bool) -> Option<InFlight<'_>> {
+        let mut queue = lock_ignoring_poison(&self.queue);
+        let is_first = queue.requests.is_empty() && !queue.is_scheduled;
+        let is_alone = queue.in_flight == 0 && !queue.is_shared;
+        (is_first && (is_alone || !gathers) && queue.has_room_for(commands))
+            .then(|| InFlight::start(self, &mut queue, commands))
+    }
+
+    fn enqueue(self: &Arc<Self>, request: Request, runtime: Runtime) {
+        lock_ignoring_poison(&self.queue).requests.push_back(request);
+        self.schedule(runtime);
+    }
+
+    /// Has a task send the first requests, unless one is about to, or too much is under way.
+    fn schedule(self: &Arc<Self>, runtime: Runtime) {
+        let mut queue = lock_ignoring_poison(&self.queue);
+        let fits =
+            queue.requests.front().is_some_and(|first| queue.has_room_for(first.batch.len()));
+        if queue.is_scheduled || !fits || queue.in_flight >= MAX_IN_FLIGHT {
+            return;
+        }
+        queue.is_scheduled = true;
+        drop(queue);
+        let flush = Flush(Arc::clone(self));
+        runtime.spawn(Box::pin(async move {
+            yield_now().await;
+            flush.send(runtime).await;
+        }));
+    }
+
+    /// Takes the first requests whose callers still wait, up to the limits.
+    fn take_requests(&self) -> (Vec<Request>, InFlight<'_>) {
+        let (mut taken, mut commands, mut bytes) = (Vec::new(), 0, 0);
+        let mut queue = lock_ignoring_poison(&self.queue);
+        while let Some(request) = queue.requests.pop_front() {
+            let with_request = commands + request.batch.len();
+            bytes += request.batch.iter().map(Command::size).sum::<usize>();
+            let is_full = !taken.is_empty() && (with_request > MAX_COMMANDS || bytes > MAX_BYTES);
+            if is_full || !queue.has_room_for(with_request) {
+                queue.requests.push_front(request);
+                break;
+            }
+            if !request.reply_to.is_canceled() {
+                commands = with_request;
+                taken.push(request);
+            }
+        }
+        queue.is_shared = taken.len() > 1;
+        (taken, InFlight::start(self, &mut queue, commands))
+    }
+}
+
+/// A batch or pipeline that was sent and not answered.
+struct InFlight<'a> {
+    shared: &'a Shared,
+    commands: usize,
+}
+
+impl<'a> InFlight<'a> {
+    const fn start(shared: &'a Shared, queue: &mut Queue, commands: usize) -> Self {
+        queue.in_flight += 1;
+        queue.pending += commands;
+        Self { shared, commands }
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        let mut queue = lock_ignoring_poison(&self.shared.queue);
+        queue.in_flight -= 1;
+        queue.pending -= self.commands;
+    }
+}
+
+/// A batch that was sent past the queue. Its end, also by cancellation, makes room for which queued requests may wait.
+struct Direct<'a>(&'a Arc<Shared>, Option<InFlight<'a>>);
+
+impl Drop for Direct<'_> {
+    fn drop(&mut self) {
+        drop(self.1.take());
+        if let Some(runtime) = Runtime::current() {
+            self.0.schedule(runtime);
+        }
+    }
+}
+
+/// The duty to send the first requests. If its runtime ends before, the next one who queues something has it.
+struct Flush(Arc<Shared>);
+
+impl Drop for Flush {
+    fn drop(&mut self) {
+        lock_ignoring_poison(&self.0.queue).is_scheduled = false;
+    }
+}
+
+impl Flush {
+    async fn send(self, runtime: Runtime) {
+        let shared = Arc::clone(&self.0);
+        // The listener comes first, so that no end is missed.
+        let closed = shared.closed.listen();
+        let (requests, in_flight) = shared.take_requests();
+        let (mut batch, mut callers) = (Batch::new(), Vec::with_capacity(requests.len()));
+        for request in requests {
+            callers.push((request.batch.len(), request.reply_to));
+            batch.extend(request.batch);
+        }
+        let mut sending = pin!(shared.raw.send_batch(batch));
+        // From the first poll on, it is ahead of all that is sent later.
+        let replied = poll_immediate(&mut sending).await;
+        drop(self);
+        shared.schedule(runtime);
+        let replied = match replied {
+            Some(replied) => replied,
+            None => match select(sending, closed).await {
+                Either::Left((replied, _)) => replied,
+                Either::Right(_) => return,
+            },
+        };
+        distribute(replied, callers);
+        drop(in_flight);
+        shared.schedule(runtime);
+    }
+}
+
+/// Passes to each caller as many replies as it sent commands, or the error.
+fn distribute(
+    replied: RedisResult<Vec<Reply>>,
+    callers: Vec<(usize, oneshot::Sender<RedisResult<Vec<Reply>>>)>,
+) {
+    let mut replied = replied.map(Vec::into_iter);
+    for (count, reply_to) in callers {
+        let replies = match &mut replied {
+            Ok(replies) => Ok(replies.take(count).collect()),
+            Err(error) => Err(error.clone()),
+        };
+        // A caller that has left needs no reply.
+        _ = reply_to.send(replies);
+    }
+}
+
+/// Returns the error of a caller whose task ended with its runtime.
+fn given_up() -> RedisError {
+    io::Error::new(io::ErrorKind::BrokenPipe, "the connection was given up").into()
+}

@@ -1,0 +1,98 @@
+//! The sockets of the async driver: one multiplexed connection of redis-rs per role and runtime.
+
+mod auto_pipeline;
+pub(crate) mod raw;
+mod slots;
+mod wire;
+
+use std::{
+    convert::Infallible,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use raw::RawConnection;
+use redis::{AsyncConnectionConfig, PushInfo, RedisFuture, RedisResult, io::AsyncDNSResolver};
+use slots::ConnectionSlots;
+use tairlock_core::{
+    driver::{
+        BoxFuture,
+        redis::{Connections, Dial, Endpoint, Given, Network, Wire},
+    },
+    redis::on_push,
+};
+use wire::Multiplexed;
+
+use crate::{BackendError, runtime::Runtime};
+
+pub(crate) struct AsyncNetwork {
+    pub(crate) response_timeout: Duration,
+}
+
+impl Network for AsyncNetwork {
+    fn dial<'a>(&'a self, dial: Dial<'a>) -> BoxFuture<'a, RedisResult<Box<dyn Wire>>> {
+        Box::pin(async move {
+            // Our timeouts differ: a command's depends on its TTL, and a connection's includes detection.
+            let mut config = AsyncConnectionConfig::new();
+            config = config.set_connection_timeout(None).set_response_timeout(None);
+            if let Some(on_invalidation) = dial.on_push {
+                config = config.set_push_sender(move |push: PushInfo| {
+                    on_push(&push.kind, &push.data, &*on_invalidation);
+                    Ok::<_, Infallible>(())
+                });
+            }
+            if let Some(ip) = dial.ip {
+                config = config.set_dns_resolver(KnownAddress(ip));
+            }
+            let runtime = Runtime::try_current().map_err(std::io::Error::other)?;
+            let connection = match dial.is_background {
+                true => runtime.connect_background(dial.client, &config).await?,
+                false => runtime.connect(dial.client, &config).await?,
+            };
+            let raw = RawConnection::Multiplexed(connection);
+            Ok(Multiplexed::boxed(raw, dial.is_background, self.response_timeout))
+        })
+    }
+
+    fn is_multiplexed(&self) -> bool {
+        true
+    }
+
+    fn connections(&self, endpoint: &Arc<Endpoint>) -> Box<dyn Connections> {
+        Box::new(ConnectionSlots::new(endpoint))
+    }
+}
+
+/// Resolves every name to one IP address.
+struct KnownAddress(IpAddr);
+
+impl AsyncDNSResolver for KnownAddress {
+    fn resolve<'a, 'b: 'a>(
+        &'a self,
+        _host: &'b str,
+        port: u16,
+    ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
+        Box::pin(async move { Ok(Box::new(std::iter::once((self.0, port).into())) as Box<_>) })
+    }
+}
+
+/// The caller's connection, for every role.
+pub(crate) struct GivenConnection {
+    pub(crate) raw: RawConnection,
+    pub(crate) response_timeout: Duration,
+}
+
+impl Given for GivenConnection {
+    fn name(&self) -> &'static str {
+        "the given connection"
+    }
+
+    fn wire(&self, _timeout: Duration) -> BoxFuture<'_, Result<Box<dyn Wire>, BackendError>> {
+        Box::pin(async { Ok(Multiplexed::boxed(self.raw.clone(), false, self.response_timeout)) })
+    }
+
+    fn reconnects(&self) -> bool {
+        matches!(self.raw, RawConnection::Manager(_))
+    }
+}
