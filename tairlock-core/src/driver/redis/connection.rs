@@ -50,7 +50,10 @@ pub struct RedisConnection {
     /// The receiver of the news that the connection broke, if it tracks keys.
     on_invalidation: Option<OnInvalidation>,
     /// The connection that receives the invalidations, if this one cannot.
-    #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "it lives as long as the connection"))]
+    #[cfg_attr(
+        not(feature = "cluster"),
+        expect(dead_code, reason = "it lives as long as the connection")
+    )]
     subscriber: Option<InvalidationSubscriber>,
 }
 

@@ -14,7 +14,7 @@ use crate::{
     nemesis::Nemesis,
     plan::Round,
     processes::{Job, Processes},
-    servers::Servers,
+    servers::{PASSWORD_FILE, PASSWORDS, Servers},
     worker::{MAX_TTL, Planted},
 };
 
@@ -56,7 +56,7 @@ pub(crate) fn run(
     }
     let processes = Processes::start(job, PROCESSES);
     processes.await_start();
-    let mut nemesis = Nemesis::new(round, servers, processes, journal);
+    let mut nemesis = Nemesis::new(round, servers, processes, journal, folder.path());
     nemesis.run(round.trouble.min(left))?;
     let failed = nemesis.processes.finish(END);
     let mut violations: Vec<Violation> =
@@ -69,10 +69,13 @@ pub(crate) fn run(
 }
 
 /// Returns a new folder in memory, if the system has one: a busy disk would delay the callers that write their history.
+/// It has the first password.
 pub(crate) fn history_folder() -> std::io::Result<TempDir> {
     let mut folder = tempfile::Builder::new();
     folder.prefix("torture-");
-    folder.tempdir_in("/dev/shm").or_else(|_| folder.tempdir())
+    let folder = folder.tempdir_in("/dev/shm").or_else(|_| folder.tempdir())?;
+    std::fs::write(folder.path().join(PASSWORD_FILE), PASSWORDS[0])?;
+    Ok(folder)
 }
 
 /// Rule: no lock outlives its users by more than two TTLs, and all that remains expires.

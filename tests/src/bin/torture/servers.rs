@@ -15,6 +15,13 @@ use crate::{
     plan::{Deployment, Round},
 };
 
+/// The user that clients log in as.
+pub(crate) const USER: &str = "app";
+/// The passwords of [`USER`], which take turns. A server that starts accepts both.
+pub(crate) const PASSWORDS: [&str; 2] = ["odd", "even"];
+/// The file with the current password, in the folder of the round.
+pub(crate) const PASSWORD_FILE: &str = "password";
+
 /// The addresses that clients connect to.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Address {
@@ -26,11 +33,12 @@ pub(crate) enum Address {
 
 impl Address {
     pub(crate) fn endpoint(&self) -> Endpoint {
-        match self.clone() {
-            Self::Url(url) => Endpoint::Url(url),
-            Self::Quorum(urls) => Endpoint::Quorum(urls),
-            Self::Cluster(urls) => Endpoint::Cluster(urls),
-            Self::Sentinels(primary, urls) => Endpoint::Sentinel(primary, urls),
+        let as_user = |url: &String| url.replace("://", &format!("://{USER}@"));
+        match self {
+            Self::Url(url) => Endpoint::Url(as_user(url)),
+            Self::Quorum(urls) => Endpoint::Quorum(urls.iter().map(as_user).collect()),
+            Self::Cluster(urls) => Endpoint::Cluster(urls.iter().map(as_user).collect()),
+            Self::Sentinels(primary, urls) => Endpoint::Sentinel(as_user(primary), urls.clone()),
         }
     }
 }
@@ -58,7 +66,8 @@ pub(crate) struct Servers {
 
 impl Servers {
     pub(crate) fn start(round: &Round) -> Result<Self, Error> {
-        let start = round.server.1;
+        let user = format!("{USER} on >{} >{} ~* &* +@all", PASSWORDS[0], PASSWORDS[1]);
+        let start = || round.server.1().user(&user);
         let mut clocks = Vec::new();
         let running = match round.deployment {
             Deployment::Cluster => Running::Cluster(Cluster::proxied(start)?),

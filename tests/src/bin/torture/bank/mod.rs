@@ -109,7 +109,7 @@ fn play(round: &Round, trouble: Duration) -> Result<Option<check::Verdict>, Erro
     let processes = Processes::start(job.clone(), PROCESSES);
     processes.await_start();
     let journal = Journal::open(folder.path(), "nemesis");
-    let mut nemesis = Nemesis::new(round, servers, processes, journal);
+    let mut nemesis = Nemesis::new(round, servers, processes, journal, folder.path());
     nemesis.run_lossless(trouble)?;
     let failed = nemesis.processes.finish(END);
     let faults = std::fs::read_to_string(folder.path().join("nemesis.jsonl"))?;

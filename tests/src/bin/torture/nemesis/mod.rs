@@ -3,7 +3,11 @@
 mod network;
 mod server;
 
-use std::{thread, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    thread,
+    time::Duration,
+};
 
 use redis::{Cmd, Connection, cmd};
 use tairlock_tests::{deployment::Error, sim::random::Random};
@@ -12,7 +16,7 @@ use crate::{
     history::{Event, Journal, Nanos, now, span},
     plan::{Deployment, Round},
     processes::Processes,
-    servers::Servers,
+    servers::{PASSWORD_FILE, Servers},
     worker::MAX_TTL,
 };
 
@@ -44,6 +48,7 @@ const FAULTS: &[Inject] = &[
     Nemesis::refuse_clients,
     Nemesis::fill_tracking_table,
     Nemesis::kill_connections,
+    Nemesis::rotate_password,
     Nemesis::flush_scripts,
     Nemesis::delete_key,
     Nemesis::overwrite_key,
@@ -85,6 +90,7 @@ pub(crate) struct Nemesis {
     pub(crate) servers: Servers,
     pub(crate) processes: Processes,
     journal: Journal,
+    password_file: PathBuf,
     random: Random,
     repairs: Vec<(Nanos, Repair)>,
     /// How often a replica had become a primary, and when that was counted.
@@ -97,10 +103,12 @@ impl Nemesis {
         servers: Servers,
         processes: Processes,
         journal: Journal,
+        folder: &Path,
     ) -> Self {
+        let password_file = folder.join(PASSWORD_FILE);
         let promotions = (servers.promotions(), now());
         let random = Random::new(round.seed);
-        Self { servers, processes, journal, random, repairs: Vec::new(), promotions }
+        Self { servers, processes, journal, password_file, random, repairs: Vec::new(), promotions }
     }
 
     /// Injects faults for `trouble`, and undoes them.

@@ -1,6 +1,6 @@
 //! Faults of servers, and what other programs do to keys.
 
-use std::{thread, time::Duration};
+use std::{fs, thread, time::Duration};
 
 use redis::{Value, cmd};
 use tairlock_tests::deployment::Error;
@@ -9,6 +9,7 @@ use super::{Nemesis, Repair};
 use crate::{
     history::{now, span},
     plan::Deployment,
+    servers::{PASSWORDS, USER},
     worker::SHARED_KEYS,
 };
 
@@ -48,6 +49,37 @@ impl Nemesis {
             self.record_data_loss(since, None, false);
         }
         self.servers.await_whole()
+    }
+
+    /// The clients' password is replaced, and the servers close the connections that logged in with the old one.
+    pub(super) fn rotate_password(&mut self) -> Result<(), Error> {
+        if self.pick_responsive_server().is_none() {
+            return Ok(());
+        }
+        let old = fs::read_to_string(&self.password_file)?;
+        let new = PASSWORDS[usize::from(old == PASSWORDS[0])];
+        self.record("password rotated", format!("to {new}"));
+        self.set_user_everywhere(&format!(">{new}"))?;
+        let staged = self.password_file.with_extension("new");
+        fs::write(&staged, new)?;
+        fs::rename(staged, &self.password_file)?;
+        self.set_user_everywhere(&format!("<{old}"))?;
+        for server in self.servers.servers() {
+            cmd("CLIENT").arg("KILL").arg("USER").arg(USER).exec(&mut server.cli())?;
+        }
+        Ok(())
+    }
+
+    fn set_user_everywhere(&self, rule: &str) -> Result<(), Error> {
+        for server in self.servers.servers() {
+            let mut connection = server.cli();
+            cmd("ACL").arg("SETUSER").arg(USER).arg(rule).exec(&mut connection)?;
+            // Sentinels have a server save its users, so a restart would bring an old password back.
+            if self.servers.deployment == Deployment::Sentinels {
+                cmd("CONFIG").arg("REWRITE").exec(&mut connection)?;
+            }
+        }
+        Ok(())
     }
 
     /// The primary crashes, and its replica takes its place.

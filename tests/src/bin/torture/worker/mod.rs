@@ -111,6 +111,7 @@ pub(crate) fn connect(job: &Job, driver: &dyn Driver) -> Box<dyn TestClient> {
         response: Some(RESPONSE_TIMEOUT),
         connect: Some(RESPONSE_TIMEOUT),
         confirm,
+        password_file: Some(job.folder.join(crate::servers::PASSWORD_FILE)),
         ..Config::default()
     };
     let began = Instant::now();
