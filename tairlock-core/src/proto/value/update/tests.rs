@@ -1,4 +1,4 @@
-//! Tests of the rules for claims in `docs/design/update-retries.md`, one decision at a time.
+//! Tests of the rules for claims in `docs/design/updates.md`, one decision at a time.
 
 use std::time::Duration;
 
