@@ -66,7 +66,7 @@ fn user_pool_confirms_on_separate_connections() {
     };
     let alone = tairlock_sync::Client::builder().pool(pool()).build().expect("a client");
     let error = alone.lock("k").confirm(BY_ONE).try_acquire().map(drop).expect_err("confirmed");
-    assert_unsupported(&error, "beside the pool");
+    assert_unsupported(&error, "beside the given pool");
     assert_eq!(setup.proxy.count("SET k"), 0, "{:?}", setup.proxy.texts());
 
     let beside = tairlock_sync::Client::builder().pool(pool()).redis_client(redis.clone());
