@@ -42,6 +42,9 @@ mod guide_replicas_and_quorums {}
 #[doc = include_str!("guide/cluster-and-sentinel.md")]
 mod guide_cluster_and_sentinel {}
 
+#[doc = include_str!("guide/hosted-servers.md")]
+mod guide_hosted_servers {}
+
 #[doc = include_str!("guide/runtimes.md")]
 mod guide_runtimes {}
 
