@@ -109,7 +109,9 @@ fn grant_is_confirmed_on_its_own_connection(driver: &dyn Driver) {
     let commands = proxy.commands();
     let mut connections = std::collections::BTreeSet::new();
     let mut grants = 0;
-    for (at, grant) in commands.iter().enumerate().filter(|(_, command)| command.is("SET k")) {
+    for (at, grant) in
+        commands.iter().enumerate().filter(|(_, command)| command.to_string().starts_with("SET k"))
+    {
         let after = commands[at..].iter().filter(|command| command.connection == grant.connection);
         let next = after.map(ToString::to_string).find(|text| !text.starts_with("SET k"));
         assert_eq!(next.as_deref(), Some("WAIT 1 300"), "after {grant}");
