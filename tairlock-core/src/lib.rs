@@ -3,8 +3,8 @@
 //! The crate is for authors of drivers and of simulations. `tairlock` (async) and `tairlock-sync` (blocking) are two
 //! drivers over it. It is exempt from semantic versioning: depend on an exact version.
 //!
-//! The crate has no runtime, no socket and no thread. The one exception is the module `redis`, behind the feature
-//! `redis`. It has the conversions to redis-rs, and the RESP2 subscriber that both drivers share.
+//! The crate has no runtime. Its module `driver` has the async functions that both drivers run. Sockets and threads of its
+//! own are behind the feature `redis`: for the RESP2 subscriber, the sentinels, and the program's callbacks.
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

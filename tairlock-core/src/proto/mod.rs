@@ -1,8 +1,8 @@
 //! The protocol: state machines that decide what to send and when, without I/O.
 //!
 //! The caller passes the time, the replies and a seed to a state machine. The state machine has no clock, no
-//! randomness and no I/O of its own, because a run must replay. Drivers, async and blocking, wait and send for it and
-//! decide nothing. The module is for authors of drivers and simulations; it is exempt from semantic versioning.
+//! randomness and no I/O of its own, because a run must replay. The module `driver` waits and sends for
+//! it. The module is for authors of drivers and simulations; it is exempt from semantic versioning.
 
 pub mod acquire;
 mod backoff;
