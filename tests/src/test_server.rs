@@ -196,7 +196,11 @@ impl TestServer {
             Self::Memory(store) => store.with(|store| {
                 // Read under the lock, so that no renewal is later.
                 let now = time::now();
-                store.expires(&key_of(key), now).map(|at| at.since(now))
+                let left = |at| match at {
+                    time::Timestamp::NEVER => Duration::MAX,
+                    at => at.since(now),
+                };
+                store.expires(&key_of(key), now).map(left)
             }),
             Self::Real(real) => match majority(real.query::<i64>(redis::cmd("PTTL").arg(key))) {
                 -2 => None,
