@@ -16,6 +16,7 @@ pub mod doctor;
 pub mod election;
 pub mod error;
 pub mod key;
+pub mod keys;
 pub mod lease;
 pub mod macro_support;
 pub mod memory;
@@ -33,7 +34,6 @@ pub mod testing;
 pub mod time;
 pub mod token;
 pub mod value;
-pub mod wait_queue;
 
 pub use error::{
     Error, Operation,

@@ -8,20 +8,18 @@ use std::sync::{
 use super::config::ClientOptions;
 use crate::{
     Confirm, Error, FenceRetention, Key, Label, Token,
-    options::Timeouts,
+    options::{LockOptions, Timeouts},
     process::ForkDetector,
-    proto::{ContentionTracker, ValueCache},
+    proto::{Acquire, ValueCache},
     time::Clock,
-    wait_queue::WaitQueue,
+    keys::Keys,
 };
 
 /// The state of a client that its locks, values and guards share.
 #[derive(Debug)]
 pub struct ClientState {
-    /// The local waiters for locks.
-    pub queue: Arc<WaitQueue>,
-    /// The contention estimates of the locks.
-    pub contention: Arc<ContentionTracker>,
+    /// The callers of locks.
+    pub keys: Arc<Keys>,
     /// The cached values, and the updates under way.
     pub values: Arc<ValueCache>,
     /// The readable part of tokens.
@@ -47,8 +45,7 @@ impl ClientState {
         let ClientOptions { prefix, label, timeouts, confirm, fence_retention, clock, .. } =
             options;
         Self {
-            queue: Arc::default(),
-            contention: Arc::default(),
+            keys: Arc::default(),
             values: Arc::default(),
             label,
             timeouts,
@@ -91,8 +88,16 @@ impl ClientState {
     /// Rejects new operations from now on, and ends the waits of those that have begun.
     pub fn close(&self) {
         self.is_closed.store(true, Ordering::Relaxed);
-        self.queue.close();
+        self.keys.close();
         self.values.close();
+    }
+
+    /// Begins the acquisition of a lock.
+    #[must_use]
+    pub fn begin_acquire(&self, options: &LockOptions) -> Acquire {
+        let (token, limit) = (self.next_token(options.label.as_ref()), self.timeouts.response);
+        Acquire::new(&self.keys, options, token, limit, self.next_seed(), self.clock.now())
+            .with_fence_retention(self.fence_retention)
     }
 
     /// Returns the token for one acquisition, with `label` or else that of the client.

@@ -12,7 +12,7 @@ use crate::{
     options::Timeouts,
     proto::{Invalidation, ListenerAccess},
     time::Timestamp,
-    wait_queue::{Notification, Ticket, WaitQueue},
+    keys::{Notification, Ticket, WaitQueue},
 };
 
 const NOW: Timestamp = Timestamp::from_nanos(1 << 40);

@@ -23,7 +23,7 @@ pub enum OpKind {
     AcquireFenced,
     /// Acquires a lock, or joins its queue.
     Enter,
-    /// Leaves a lock's queue, and hands the lock over.
+    /// Leaves a lock's queue, and offers the lock.
     Leave,
     /// Renews a lease.
     Renew,
@@ -94,6 +94,14 @@ impl OpKind {
     #[must_use]
     pub(crate) const fn of_confirm(confirm: Confirm) -> Self {
         if confirm.is_aof() { Self::WaitAof } else { Self::Wait }
+    }
+
+    /// Returns whether the kind has two encodings: a script that sends hints to waiters, and one for proxies that sends none.
+    pub(super) const fn has_hints(self) -> bool {
+        matches!(
+            self,
+            Self::Enter | Self::Leave | Self::AcquirePermits | Self::ReleasePermits | Self::ResizePermits
+        )
     }
 
     /// Returns the encodings of the kind, best first.
@@ -219,7 +227,14 @@ impl Capabilities {
         self.slot(kind).load(Ordering::Relaxed).into()
     }
 
+    /// Returns whether the connection leads to a proxy, which may send a plain read to a replica or to another shard.
+    pub(super) fn is_proxy(&self) -> bool {
+        self.index(OpKind::Leave) > 0 && !self.is_unsupported(OpKind::Release)
+    }
+
     fn slot(&self, kind: OpKind) -> &AtomicU8 {
+        // The scripts of queues send hints, or none of them does.
+        let kind = if kind.has_hints() { OpKind::Leave } else { kind };
         &self.indices[kind as usize]
     }
 }

@@ -1,12 +1,13 @@
 //! [`Exchange`]: one operation on one connection, through as many round trips as its encodings need.
 
 use super::{
-    Batch, Capabilities, Decoded, Encoding, OpArgs, OpKind, OpParams, Reply, asking, hints,
+    Batch, Capabilities, Command, Decoded, Encoding, OpArgs, OpKind, OpParams, Reply, asking, hints,
     inspect, permits,
 };
 use crate::{
-    BackendError,
+    BackendError, Token,
     error::backend::BackendErrorKind,
+    key::slot::queue_key,
     op::{Op, QueueEntry, Renewal, Response},
     value::ValueOp,
 };
@@ -15,8 +16,11 @@ use crate::{
 const MAX_ROUNDS: u8 = 8;
 
 /// The largest number of keys in one round trip. Tair's proxy refuses a connection's requests beyond 1,000 pending ones, and
-/// a key takes up to two commands.
+/// a key takes up to three commands.
 const MAX_KEYS: usize = 200;
+
+/// The token of a *leave* that only serves the queue. No lock holds it.
+const NOBODY: &str = "tairlock:nobody";
 
 /// An operation on one connection.
 ///
@@ -49,10 +53,22 @@ struct SubExchange {
     encoding: &'static dyn Encoding,
     /// Whether it is a retention, which is encoded as a renewal.
     retains: bool,
+    queue: Queue,
     rounds: u8,
     /// The first permission error. It is reported if no later encoding succeeds either.
     refused: Option<BackendError>,
     result: Option<Result<Response, BackendError>>,
+}
+
+/// What a release does about the lock's queue. Without an offer, the holder could acquire the lock again before any waiter.
+#[derive(Debug)]
+enum Queue {
+    /// Nothing: the operation frees no lock, or its script serves the queue.
+    Ignored,
+    /// `EXISTS` on the queue follows each command in the same round trip.
+    Checked { exists: bool },
+    /// The lock is free and has waiters, so *leave* offers it. The response is that of the release, whatever becomes of this.
+    Serving(Response),
 }
 
 impl<'a> Exchange<'a> {
@@ -69,6 +85,10 @@ impl<'a> Exchange<'a> {
                 index,
                 encoding,
                 retains: false,
+                queue: match kind {
+                    OpKind::Release | OpKind::ForceRelease => Queue::Checked { exists: false },
+                    _ => Queue::Ignored,
+                },
                 rounds: 0,
                 refused: None,
                 result: None,
@@ -94,7 +114,10 @@ impl<'a> Exchange<'a> {
             Op::Leave { key, token, retain } => {
                 (OpKind::Leave, key, OpArgs::Leave(token.clone(), *retain))
             }
-            Op::Decline { key, waiter } => (OpKind::Leave, key, OpArgs::Decline(*waiter)),
+            // Only a script reads the queue where the waiters wrote it.
+            Op::Release { key, token } if capabilities.is_proxy() => {
+                (OpKind::Leave, key, OpArgs::Leave(token.clone(), None))
+            }
             Op::Release { key, token } => (OpKind::Release, key, OpArgs::Token(token.clone())),
             Op::Inspect(key) => (OpKind::Inspect, key, OpArgs::None),
             Op::CountWaiters(key) => (OpKind::CountWaiters, key, OpArgs::None),
@@ -177,6 +200,9 @@ impl<'a> Exchange<'a> {
         for sub in self.open() {
             batch.push(sub.encoding.encode(&sub.params));
             batch.extend(sub.encoding.encode_trailing(&sub.params));
+            if let Queue::Checked { .. } = sub.queue {
+                batch.push(Command::new("EXISTS").arg(&queue_key(&sub.params.key)));
+            }
         }
         if self.send_asking {
             batch = batch.into_iter().flat_map(|command| [asking(), command]).collect();
@@ -237,12 +263,18 @@ impl<'a> Exchange<'a> {
 impl SubExchange {
     /// Returns the number of commands that it has in the batch.
     fn size(&self) -> usize {
-        1 + self.encoding.encode_trailing(&self.params).len()
+        let checks_queue = matches!(self.queue, Queue::Checked { .. });
+        1 + self.encoding.encode_trailing(&self.params).len() + usize::from(checks_queue)
     }
 
-    fn on_reply(&mut self, reply: Reply, behind: Vec<Reply>, capabilities: &Capabilities) {
+    fn on_reply(&mut self, reply: Reply, mut behind: Vec<Reply>, capabilities: &Capabilities) {
+        if let Queue::Checked { exists } = &mut self.queue {
+            // An error means that the user has no queues.
+            *exists = matches!(behind.pop(), Some(Reply::Int(1)));
+        }
         match self.encoding.decode_all(&self.params, reply, behind) {
-            Decoded::Response(response) => self.result = Some(Ok(response)),
+            Decoded::Response(response) => self.on_response(response, capabilities),
+            Decoded::ReleasedWithGap => self.serve_queue(Response::Released, capabilities),
             Decoded::FollowUp(encoding) => self.encoding = encoding,
             Decoded::Unsupported(error) => {
                 capabilities.fall_back(self.kind, self.index);
@@ -256,18 +288,14 @@ impl SubExchange {
             {
                 self.try_next(error, capabilities);
             }
-            Decoded::Error(error)
-                if error.is_slot_moving()
-                    && self.kind == OpKind::Leave
-                    && matches!(self.params.args, OpArgs::Leave(..)) =>
-            {
+            Decoded::Error(error) if error.is_slot_moving() && self.is_leave() => {
                 self.release_without_queue(capabilities);
             }
             // The key may be a lock with permits, whose kind is part of the error.
             Decoded::Error(error)
                 if error.kind() == BackendErrorKind::WrongType
                     && self.refused.is_none()
-                    && let Some(next) = permits::after_wrong_type(self.kind, &self.params.args) =>
+                    && let Some(next) = permits::after_wrong_type(self.kind) =>
             {
                 self.refused = Some(error);
                 self.encoding = next;
@@ -278,6 +306,35 @@ impl SubExchange {
                 self.fail(first.unwrap_or(error));
             }
         }
+    }
+
+    fn on_response(&mut self, response: Response, capabilities: &Capabilities) {
+        let is_free = matches!(
+            response,
+            Response::Released
+                | Response::KeyMissing
+                | Response::ForceReleased(_)
+                | Response::ForceReleasedAll(_)
+        );
+        match &self.queue {
+            Queue::Checked { exists: true } if is_free => self.serve_queue(response, capabilities),
+            Queue::Serving(released) => self.result = Some(Ok(released.clone())),
+            _ => self.result = Some(Ok(response)),
+        }
+    }
+
+    fn serve_queue(&mut self, response: Response, capabilities: &Capabilities) {
+        let has_permits = matches!(response, Response::ForceReleasedAll(_));
+        self.kind = if has_permits { OpKind::ReleasePermits } else { OpKind::Leave };
+        self.params.args = OpArgs::Leave(Token::from_bytes(NOBODY), None);
+        self.index = capabilities.index(self.kind);
+        self.encoding = capabilities.encoding(self.kind);
+        (self.queue, self.rounds) = (Queue::Serving(response), 0);
+    }
+
+    /// Returns whether this is the release of a plain lock by the queue's script.
+    fn is_leave(&self) -> bool {
+        self.kind == OpKind::Leave && !matches!(self.queue, Queue::Serving(_))
     }
 
     /// Releases the lock by a plain command, because the server, the user's permissions or a moving slot allow no queue.
@@ -297,31 +354,29 @@ impl SubExchange {
         if error.kind() == BackendErrorKind::Permission {
             self.refused.get_or_insert_with(|| error.clone());
         }
-        match self.kind.encodings().get(self.index + 1) {
+        // The two forms of a queue's script need the same permissions.
+        let is_final = error.kind() == BackendErrorKind::Permission && self.kind.has_hints();
+        match self.kind.encodings().get(self.index + 1).filter(|_| !is_final) {
             Some(encoding) => {
                 self.index += 1;
                 self.encoding = *encoding;
             }
-            None if self.kind == OpKind::Leave && matches!(self.params.args, OpArgs::Leave(..)) => {
+            None if self.is_leave() => {
                 self.release_without_queue(capabilities)
             }
             None => {
-                let first = match self.refused.take() {
-                    // The script that would have told a lock with permits from another program's key was refused.
-                    Some(first)
-                        if first.kind() == BackendErrorKind::WrongType
-                            && error.is_script_check() =>
-                    {
-                        first.with_hint(hints::UNREADABLE_PERMITS)
-                    }
-                    first => first.unwrap_or(error),
-                };
+                let first = self.refused.take().unwrap_or(error);
                 self.fail(first);
             }
         }
     }
 
     fn fail(&mut self, error: BackendError) {
+        if let Queue::Serving(released) = &self.queue {
+            // The waiters find the lock free when they enter again.
+            self.result = Some(Ok(released.clone()));
+            return;
+        }
         let hint = hints::hint(&error, self.kind, self.index, &self.params.key);
         self.result = Some(Err(match hint {
             Some(hint) => error.with_hint(&hint),
@@ -333,7 +388,7 @@ impl SubExchange {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Key, Token, Ttl};
+    use crate::{Key, Ttl};
 
     #[test]
     fn lock_that_cannot_be_released_is_not_acquired() {

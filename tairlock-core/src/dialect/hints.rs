@@ -4,12 +4,8 @@ use super::{OpKind, capabilities::ENABLE_SCRIPTS};
 use crate::{BackendError, BackendErrorKind, Key, key::slot::fence_key};
 
 /// The remedy for a script that Tair's proxy has refused for its text.
-const DISABLE_SCRIPT_CHECK: &str = "Tair's proxy refuses the scripts of read/write locks, semaphores and queues; set the \
-    instance's parameter `script_check_enable` to 0, or connect in direct mode";
-
-/// The remedy for a key of another type behind Tair's proxy.
-pub(super) const UNREADABLE_PERMITS: &str =
-    "if it is a read/write lock or a semaphore, set Tair's parameter `script_check_enable` to 0";
+const DISABLE_SCRIPT_CHECK: &str =
+    "set the instance's parameter `script_check_enable` to 0, or connect in direct mode";
 
 /// Returns the remedy for `error` in the operation `op` on `key`, sent by the encoding at `index`.
 pub(super) fn hint(error: &BackendError, op: OpKind, index: usize, key: &Key) -> Option<String> {
@@ -76,7 +72,7 @@ fn grant(op: OpKind, index: usize, key: &Key) -> String {
         ),
         OpKind::Enter | OpKind::Leave => format!(
             "the queue for a lock needs scripts: grant the user EVALSHA, EVAL, GET, SET, DEL, EXISTS, TIME, PTTL, PEXPIRE, \
-             ZADD, ZRANGE, ZRANK, ZCARD, ZREM, ZREMRANGEBYRANK, HMGET, HSET, HDEL, PUBSUB and PUBLISH, and key \
+             ZADD, ZRANGE, ZRANK, ZCARD, ZREM, HMGET, HSET, HDEL and PUBLISH, and key \
              patterns (`~…`) that cover {key:?} and `{{*}}:tairlock:*`"
         ),
         OpKind::AcquirePermits
@@ -85,8 +81,8 @@ fn grant(op: OpKind, index: usize, key: &Key) -> String {
         | OpKind::ResizePermits
         | OpKind::ResumePermits => format!(
             "read/write locks and semaphores need scripts: grant the user EVALSHA, EVAL, GET, SET, DEL, EXISTS, TYPE, TIME, \
-             PTTL, PEXPIRE, HGET, HMGET, HGETALL, HKEYS, HEXISTS, HSET, HDEL, ZADD, ZRANGE, ZRANK, ZCARD, ZREM, \
-             ZREMRANGEBYRANK, PUBSUB and PUBLISH, and key patterns (`~…`) that cover {key:?} and `{{*}}:tairlock:*`"
+             PTTL, PEXPIRE, HGET, HMGET, HGETALL, HLEN, HEXISTS, HSET, HDEL, ZADD, ZRANGE, ZRANK, ZCARD, ZREM \
+             and PUBLISH, and key patterns (`~…`) that cover {key:?} and `{{*}}:tairlock:*`"
         ),
         OpKind::Wait | OpKind::WaitAof => {
             let name = op.encodings()[index].name();

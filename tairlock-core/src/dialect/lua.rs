@@ -1,8 +1,8 @@
 //! Lua scripts: sent by digest, or inline if the server does not have the script.
 //!
 //! Tair's proxy checks the text of a script. The command of each `redis.call` must be a literal and its key literally
-//! `KEYS[n]`, no call may be an argument of another, and there is no `unpack` and no `PUBLISH`. All scripts but those that use
-//! the queue keep these rules, and a test holds them to that.
+//! `KEYS[n]`, no call may be an argument of another, and there is no `unpack` and no `PUBLISH`. All scripts keep these rules,
+//! apart from the file `hints.lua`, and a test holds them to that.
 
 use std::sync::LazyLock;
 
@@ -52,13 +52,19 @@ pub(super) struct ScriptEncoding {
     pub(super) decode: fn(&OpParams, Reply) -> Decoded,
     /// The same encoding with the script inline; `None` if this encoding is inline.
     pub(super) inline: Option<&'static Self>,
-    /// Whether detection finds out if the server has scripts at all.
-    pub(super) is_probed: bool,
+    /// The probe by which detection finds out whether the server supports the script.
+    pub(super) probe: Option<Probe>,
+    /// Whether this is the form of a queue's script that sends no hints.
+    pub(super) is_without_hints: bool,
 }
 
 impl Encoding for ScriptEncoding {
     fn name(&self) -> &'static str {
-        if self.inline.is_some() { "EVALSHA" } else { "EVAL" }
+        match self.inline {
+            Some(_) if self.is_without_hints => "EVALSHA without hints",
+            Some(_) => "EVALSHA",
+            None => "EVAL",
+        }
     }
 
     fn encode(&self, params: &OpParams) -> Command {
@@ -76,21 +82,26 @@ impl Encoding for ScriptEncoding {
     }
 
     fn probe(&self) -> Option<Probe> {
-        // With a key, because some proxies refuse a script without one.
-        let command = |key: &Key| Command::new("EVAL").arg("return 1").arg(1_u64).arg(key);
-        let interpret = |reply: &Reply| match reply {
-            // A user who may not run scripts, and not one who is confined to other keys.
-            Reply::Error(error)
-                if error.kind() == BackendErrorKind::Permission
-                    && error.to_string().contains("permissions to run") =>
-            {
-                Support::Denied
-            }
-            other => int_means_supported(other),
-        };
-        self.is_probed.then_some(Probe { listed_as: Some("evalsha"), command, interpret })
+        self.probe
     }
 }
+
+/// Finds out whether the server has scripts at all.
+pub(super) const SCRIPTS: Probe = Probe {
+    listed_as: Some("evalsha"),
+    // With a key, because some proxies refuse a script without one.
+    command: |key: &Key| Command::new("EVAL").arg("return 1").arg(1_u64).arg(key),
+    interpret: |reply: &Reply| match reply {
+        // A user who may not run scripts, and not one who is confined to other keys.
+        Reply::Error(error)
+            if error.kind() == BackendErrorKind::Permission
+                && error.to_string().contains("permissions to run") =>
+        {
+            Support::Denied
+        }
+        other => int_means_supported(other),
+    },
+};
 
 /// Decodes the reply to a read that was sent as a script. `plain` follows if the server or the user runs no script.
 ///
@@ -126,9 +137,11 @@ macro_rules! script_encoding {
                 encode: $encode,
                 decode: $decode,
                 inline: None,
-                is_probed: false,
+                probe: None,
+                is_without_hints: false,
             }),
-            is_probed: false,
+            probe: None,
+            is_without_hints: false,
         }
     };
 }

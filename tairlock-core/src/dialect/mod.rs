@@ -59,8 +59,8 @@ use crate::{BackendError, Key, error::backend::BackendErrorKind, op::Response};
 pub static ENCODINGS: [&[&dyn Encoding]; OpKind::COUNT] = [
     &[&acquire::SetNxGet, &acquire::SET_NX],
     &[&fence::ACQUIRE],
-    &[&queue::ENTER],
-    &[&queue::LEAVE],
+    &[&queue::ENTER, &queue::ENTER_WITHOUT_HINTS],
+    &[&queue::LEAVE, &queue::LEAVE_WITHOUT_HINTS],
     &[&compare::SetIfEq, &tair::Cas, &script::RENEW],
     &[&compare::DelIfEq, &compare::DelEx, &tair::Cad, &script::RELEASE],
     &[&inspect::INSPECT],
@@ -74,10 +74,10 @@ pub static ENCODINGS: [&[&dyn Encoding]; OpKind::COUNT] = [
     &[&fenced::HASH],
     &[&wait::Wait],
     &[&wait::WaitAof],
-    &[&permits::ACQUIRE],
-    &[&permits::RELEASE],
+    &[&permits::ACQUIRE, &permits::ACQUIRE_WITHOUT_HINTS],
+    &[&permits::RELEASE, &permits::RELEASE_WITHOUT_HINTS],
     &[&permits::RENEW],
-    &[&permits::RESIZE],
+    &[&permits::RESIZE, &permits::RESIZE_WITHOUT_HINTS],
     &[&permits::RESUME],
     &[&claim::CLAIM],
 ];
@@ -138,6 +138,8 @@ pub enum Support {
 pub enum Decoded {
     /// The response.
     Response(Response),
+    /// The lock is released and left free for a moment. A second *leave* must offer it.
+    ReleasedWithGap,
     /// A further command is needed.
     FollowUp(&'static dyn Encoding),
     /// The server does not support this encoding.

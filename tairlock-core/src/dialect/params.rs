@@ -2,7 +2,7 @@
 
 use crate::{
     Confirm, Key, Token, Ttl,
-    op::{Claim, QueueEntry, WaiterId},
+    op::{Claim, QueueEntry},
     value::{FencedAction, ValueAction},
 };
 
@@ -30,8 +30,6 @@ pub enum OpArgs {
     Leave(Token, Option<Ttl>),
     /// A resumption: the token of the detached lease, the new token, and the TTL.
     Resume(Token, Token, Ttl),
-    /// An unknown waiter that received the lock.
-    Decline(WaiterId),
     /// An action on a versioned value.
     Value(ValueAction),
     /// An action on a fenced value.

@@ -5,7 +5,8 @@ use std::time::Duration;
 use super::{
     Command, Decoded, Encoding, OpArgs, OpKind, OpParams, Reply,
     lua::{Form, LuaScript, ScriptEncoding, lua_script, script_encoding},
-    queue, script,
+    queue::{self, queue_encoding},
+    script,
 };
 use crate::{
     LockKind, Token,
@@ -13,45 +14,29 @@ use crate::{
     token::permits::Permits,
 };
 
-static ACQUIRE_SCRIPT: LuaScript = lua_script!(
-    "permits_enter.lua",
-    "join.lua",
-    "permits_join.lua",
-    "next_fence.lua",
-    "issue_fence.lua",
-    "queue.lua",
-    "permits_record.lua",
-    "permits.lua",
-    "permits_acquire.lua"
-);
-static RELEASE_SCRIPT: LuaScript = lua_script!(
-    "permits_leave.lua",
-    "permits_usual.lua",
-    "next_fence.lua",
-    "issue_fence.lua",
-    "queue.lua",
-    "permits_record.lua",
-    "permits.lua",
-    "permits_release.lua"
-);
-static RESIZE_SCRIPT: LuaScript = lua_script!(
-    "permits_leave.lua",
-    "next_fence.lua",
-    "issue_fence.lua",
-    "queue.lua",
-    "permits_record.lua",
-    "permits.lua",
-    "permits_resize.lua"
-);
+static ACQUIRE_SCRIPT: LuaScript = lua_script!("hints.lua", "next_fence.lua", "queue.lua", "permits_record.lua", "permits_lock.lua", "permits_enter.lua");
+static ACQUIRE_SCRIPT_WITHOUT_HINTS: LuaScript = lua_script!("no_hints.lua", "next_fence.lua", "queue.lua", "permits_record.lua", "permits_lock.lua", "permits_enter.lua");
+static RELEASE_SCRIPT: LuaScript = lua_script!("hints.lua", "next_fence.lua", "queue.lua", "permits_record.lua", "permits_lock.lua", "permits_leave.lua");
+static RELEASE_SCRIPT_WITHOUT_HINTS: LuaScript = lua_script!("no_hints.lua", "next_fence.lua", "queue.lua", "permits_record.lua", "permits_lock.lua", "permits_leave.lua");
+static RESIZE_SCRIPT: LuaScript = lua_script!("hints.lua", "next_fence.lua", "queue.lua", "permits_record.lua", "permits_lock.lua", "permits_resize.lua");
+static RESIZE_SCRIPT_WITHOUT_HINTS: LuaScript = lua_script!("no_hints.lua", "next_fence.lua", "queue.lua", "permits_record.lua", "permits_lock.lua", "permits_resize.lua");
 static RENEW_SCRIPT: LuaScript = lua_script!("permits_record.lua", "permits_renew.lua");
 static RESUME_SCRIPT: LuaScript = lua_script!("permits_record.lua", "permits_resume.lua");
 static HOLDERS_SCRIPT: LuaScript =
-    lua_script!("permits_holders.lua", "queue.lua", "permits_record.lua", "permits_inspect.lua");
+    lua_script!("permits_record.lua", "permits_inspect.lua");
 
 /// Acquires permits, or joins the queue.
-pub(super) static ACQUIRE: ScriptEncoding = script_encoding!(acquire, queue::on_entered);
-/// Gives permits back, or leaves the queue, and hands over what is free.
-pub(super) static RELEASE: ScriptEncoding = script_encoding!(release, queue::on_left);
+pub(super) static ACQUIRE: ScriptEncoding = queue_encoding!(ACQUIRE_SCRIPT, with_entry, queue::on_entered);
+pub(super) static ACQUIRE_WITHOUT_HINTS: ScriptEncoding = ScriptEncoding {
+    is_without_hints: true,
+    ..queue_encoding!(ACQUIRE_SCRIPT_WITHOUT_HINTS, with_entry, queue::on_entered)
+};
+/// Gives permits back, or leaves the queue, and offers what is free.
+pub(super) static RELEASE: ScriptEncoding = queue_encoding!(RELEASE_SCRIPT, queue::with_departure, queue::on_left);
+pub(super) static RELEASE_WITHOUT_HINTS: ScriptEncoding = ScriptEncoding {
+    is_without_hints: true,
+    ..queue_encoding!(RELEASE_SCRIPT_WITHOUT_HINTS, queue::with_departure, queue::on_left)
+};
 /// Renews the lease of permits.
 pub(super) static RENEW: ScriptEncoding =
     script_encoding!(renew, |_, reply| script::decode(reply, Response::Renewed));
@@ -59,7 +44,11 @@ pub(super) static RENEW: ScriptEncoding =
 pub(super) static RESUME: ScriptEncoding =
     script_encoding!(resume, |_, reply| script::decode(reply, Response::Renewed));
 /// Changes the number of permits.
-pub(super) static RESIZE: ScriptEncoding = script_encoding!(resize, on_resized);
+pub(super) static RESIZE: ScriptEncoding = queue_encoding!(RESIZE_SCRIPT, with_number, on_resized);
+pub(super) static RESIZE_WITHOUT_HINTS: ScriptEncoding = ScriptEncoding {
+    is_without_hints: true,
+    ..queue_encoding!(RESIZE_SCRIPT_WITHOUT_HINTS, with_number, on_resized)
+};
 /// Returns the holders, after `WRONGTYPE`.
 static HOLDERS: ScriptEncoding =
     script_encoding!(inspect, |_, reply| on_inspected(reply, Response::Holders));
@@ -76,32 +65,19 @@ pub(super) fn operation(op: &Op) -> Option<(OpKind, OpArgs)> {
 }
 
 /// Returns the encoding that follows when a plain command of `kind` met a value that is no string; `None` if there is none.
-pub(super) fn after_wrong_type(kind: OpKind, args: &OpArgs) -> Option<&'static dyn Encoding> {
-    match (kind, args) {
-        (OpKind::Acquire | OpKind::AcquireFenced | OpKind::Enter, _) => Some(&Kind),
-        (OpKind::Leave, OpArgs::Decline(_)) => Some(&RELEASE),
-        (OpKind::Inspect, _) => Some(&HOLDERS),
-        (OpKind::ForceRelease, _) => Some(&FORCE_RELEASE),
+pub(super) fn after_wrong_type(kind: OpKind) -> Option<&'static dyn Encoding> {
+    match kind {
+        OpKind::Acquire | OpKind::AcquireFenced | OpKind::Enter => Some(&Kind),
+        OpKind::Inspect => Some(&HOLDERS),
+        OpKind::ForceRelease => Some(&FORCE_RELEASE),
         _ => None,
     }
 }
 
-fn acquire(params: &OpParams, form: Form) -> Command {
-    let entry = params.entry();
-    let mode = match (entry.channel.name.is_empty(), entry.is_refresh) {
-        (_, true) => "refresh",
-        (true, false) => "try",
-        (false, false) => "join",
-    };
-    let command = queue::with_lease(queue::script(&ACQUIRE_SCRIPT, form, &params.key), entry);
-    let Some(Permits { kind, count }) = entry.token.permits() else { return command };
-    let command =
-        command.arg(mode).arg(kind.name()).arg(u64::from(kind.capacity())).arg(u64::from(count));
-    if mode == "try" { command } else { queue::with_record(command, entry) }
-}
-
-fn release(params: &OpParams, form: Form) -> Command {
-    queue::with_departure(queue::script(&RELEASE_SCRIPT, form, &params.key), params)
+fn with_entry(command: Command, params: &OpParams) -> Command {
+    let (command, entry) = (queue::with_entry(command, params), params.entry());
+    let Some(Permits { kind, .. }) = entry.token.permits() else { return command };
+    command.arg(kind.name()).arg(u64::from(kind.capacity())).arg(u64::from(entry.adopts_permits))
 }
 
 fn renew(params: &OpParams, form: Form) -> Command {
@@ -115,9 +91,8 @@ fn resume(params: &OpParams, form: Form) -> Command {
     command.arg(detached).arg(token).arg(ttl.as_millis())
 }
 
-fn resize(params: &OpParams, form: Form) -> Command {
-    let command = queue::script(&RESIZE_SCRIPT, form, &params.key).arg("");
-    command.arg(u64::from(params.permits())).arg("semaphore")
+fn with_number(command: Command, params: &OpParams) -> Command {
+    command.arg(u64::from(params.permits()))
 }
 
 fn on_resized(_: &OpParams, reply: Reply) -> Decoded {

@@ -3,42 +3,69 @@
 use std::time::Duration;
 
 use super::{
-    Command, Decoded, Encoding, OpArgs, OpParams, Reply,
+    Command, Decoded, Encoding, OpParams, Probe, Reply, Support,
     lua::{Form, LuaScript, ScriptEncoding, lua_script, script_encoding},
 };
 use crate::{
-    BackendError, BackendErrorKind, Key, LockKind,
+    BackendError, BackendErrorKind, Key, LockKind, Ttl,
     key::slot::{companion_parts, queue_key, slot_tag, waiters_key},
     lease::fence,
-    op::{
-        PubSubChannel, QueueEntry, QueueEvent, QueueMessage, Response, WaiterId, entry_lifetime,
-        invalid_queue,
-    },
+    op::{EnterMode, PubSubChannel, QueueEntry, QueueMessage, Response, WaiterId, invalid_queue},
 };
 
-static ENTER_SCRIPT: LuaScript = lua_script!(
-    "enter.lua",
-    "join.lua",
-    "enter_join.lua",
-    "next_fence.lua",
-    "issue_fence.lua",
-    "queue.lua",
-    "hand_over.lua",
-    "enter_unheld.lua"
-);
-static LEAVE_SCRIPT: LuaScript = lua_script!(
-    "leave.lua",
-    "next_fence.lua",
-    "issue_fence.lua",
-    "queue.lua",
-    "hand_over.lua",
-    "leave_unusual.lua"
-);
+/// The channel in the record of a waiter that polls. Releases of 1832ad9 need a name there.
+const NO_HINTS: &[u8] = b"tairlock:client:none";
 
-/// Acquires the lock, or joins its queue.
-pub(super) static ENTER: ScriptEncoding = script_encoding!(enter, on_entered);
-/// Leaves the queue, and hands the lock over.
-pub(super) static LEAVE: ScriptEncoding = script_encoding!(leave, on_left);
+static ENTER_SCRIPT: LuaScript =
+    lua_script!("hints.lua", "next_fence.lua", "queue.lua", "string_lock.lua", "enter.lua");
+static ENTER_SCRIPT_WITHOUT_HINTS: LuaScript =
+    lua_script!("no_hints.lua", "next_fence.lua", "queue.lua", "string_lock.lua", "enter.lua");
+static LEAVE_SCRIPT: LuaScript =
+    lua_script!("hints.lua", "next_fence.lua", "queue.lua", "string_lock.lua", "leave.lua");
+static LEAVE_SCRIPT_WITHOUT_HINTS: LuaScript =
+    lua_script!("no_hints.lua", "next_fence.lua", "queue.lua", "string_lock.lua", "leave.lua");
+
+/// Creates the encoding of a queue's script from the function that appends its arguments, and a decoder.
+macro_rules! queue_encoding {
+    ($script:ident, $arguments:expr, $decode:expr) => {
+        script_encoding!(
+            |params, form| $arguments($crate::dialect::queue::script(&$script, form, &params.key), params),
+            $decode
+        )
+    };
+}
+pub(super) use queue_encoding;
+
+/// Claims the lock, acquires it, or joins its queue.
+pub(super) static ENTER: ScriptEncoding = queue_encoding!(ENTER_SCRIPT, with_entry, on_entered);
+pub(super) static ENTER_WITHOUT_HINTS: ScriptEncoding = ScriptEncoding {
+    is_without_hints: true,
+    ..queue_encoding!(ENTER_SCRIPT_WITHOUT_HINTS, with_entry, on_entered)
+};
+/// Leaves the queue, releases the lock, and offers it.
+pub(super) static LEAVE: ScriptEncoding = ScriptEncoding {
+    probe: Some(IS_DIRECT),
+    ..queue_encoding!(LEAVE_SCRIPT, with_departure, on_left)
+};
+pub(super) static LEAVE_WITHOUT_HINTS: ScriptEncoding = ScriptEncoding {
+    is_without_hints: true,
+    ..queue_encoding!(LEAVE_SCRIPT_WITHOUT_HINTS, with_departure, on_left)
+};
+
+/// Tells a server from a proxy, which has no ID for a connection.
+const IS_DIRECT: Probe = Probe {
+    listed_as: Some("client"),
+    command: |_| Command::new("CLIENT").arg("ID"),
+    interpret: |reply| match reply {
+        Reply::Int(_) => Support::Yes,
+        Reply::Error(error)
+            if matches!(error.kind(), BackendErrorKind::Unsupported | BackendErrorKind::Server) =>
+        {
+            Support::No
+        }
+        _ => Support::Unknown,
+    },
+};
 
 /// `ZCARD` of the queue.
 #[derive(Debug)]
@@ -64,33 +91,38 @@ impl Encoding for ZCard {
     }
 }
 
-fn enter(params: &OpParams, form: Form) -> Command {
-    let entry = params.entry();
-    let command = with_lease(script(&ENTER_SCRIPT, form, &params.key), entry);
-    let command = with_record(command, entry);
-    if entry.is_refresh { command.arg("refresh") } else { command }
-}
-
 /// Appends the arguments that all scripts have in common which grant a lease.
 pub(super) fn with_lease(command: Command, entry: &QueueEntry) -> Command {
     command.arg(&entry.token).arg(entry.ttl.as_millis()).arg(fence_retention(entry))
 }
 
-/// Appends the lifetime of a waiter, and its record. The script stores that behind the time; `queue.lua` describes it.
-pub(super) fn with_record(command: Command, entry: &QueueEntry) -> Command {
-    let PubSubChannel { name, is_sharded } = &entry.channel;
-    let lifetime = millis(entry_lifetime(entry.ttl));
-    let permits = entry.token.permits().map(|permits| field::<11>(permits.count.into()));
-    command.arg(lifetime).joined(&[
-        &field::<8>(u64::try_from(entry_lifetime(entry.ttl).as_micros()).unwrap_or_default()),
+/// Appends the arguments of *enter*, as `parse_caller` in `queue.lua` reads them.
+pub(super) fn with_entry(command: Command, params: &OpParams) -> Command {
+    let entry = params.entry();
+    let count = entry.token.permits().map(|permits| u64::from(permits.count));
+    let command = with_lease(command, entry).arg(count.unwrap_or(1));
+    let (mode, arrival) = match entry.mode {
+        EnterMode::Try => return command.arg("try").arg(0_u64).arg(0_u64).arg(""),
+        EnterMode::Join(arrival) => ("join", arrival.unwrap_or_default()),
+        EnterMode::Refresh => ("refresh", 0),
+    };
+    let (channel, is_sharded) = match &entry.channel {
+        Some(PubSubChannel { name, is_sharded }) => (&**name, *is_sharded),
+        None => (NO_HINTS, false),
+    };
+    let lifetime = millis(entry.lifetime);
+    let count = count.map(field::<11>);
+    // The record, which the script stores behind its time.
+    command.arg(mode).arg(arrival).arg(lifetime).joined(&[
+        &field::<8>(lifetime * 1_000),
         b" ",
         &WaiterId::new(&entry.token).to_hex(),
-        if *is_sharded { b" SPUBLISH" } else { b"  PUBLISH" },
-        &field::<11>(entry.ttl.as_millis()),
+        if is_sharded { b" SPUBLISH" } else { b"  PUBLISH" },
+        &field::<11>(entry.offer.as_millis()),
         &field::<11>(fence_retention(entry)),
-        permits.as_ref().map_or(&[], |permits| permits),
+        count.as_ref().map_or(&[], |count| count),
         b" ",
-        name,
+        channel,
     ])
 }
 
@@ -111,7 +143,6 @@ fn fence_retention(entry: &QueueEntry) -> u64 {
 
 pub(super) fn on_entered(params: &OpParams, reply: Reply) -> Decoded {
     let parts = match reply {
-        Reply::Int(1) => return Decoded::Response(Response::Granted),
         Reply::Array(parts) => parts,
         other => return Decoded::unexpected(other),
     };
@@ -133,7 +164,9 @@ pub(super) fn on_entered(params: &OpParams, reply: Reply) -> Decoded {
             // A TTL of -1 is that of a key without expiry, and -2 that of a missing key.
             let left = if left == -1 { None } else { Some(left.try_into().unwrap_or_default()) };
             let position = position.try_into().unwrap_or_default();
-            Some(Response::Queued { position, holder_ttl: left.map(Duration::from_millis) })
+            let Some(Reply::Int(now)) = parts.next() else { return unexpected() };
+            let (holder_ttl, server_time) = (left.map(Duration::from_millis), now.unsigned_abs());
+            Some(Response::Queued { position, holder_ttl, server_time })
         }
         (b"gone", ..) => Some(Response::NotQueued),
         (b"busy", ..) => Some(Response::Busy),
@@ -159,28 +192,17 @@ pub(super) fn other_kind(state: Option<&Reply>) -> Decoded {
     }
 }
 
-fn leave(params: &OpParams, form: Form) -> Command {
-    with_departure(script(&LEAVE_SCRIPT, form, &params.key), params)
-}
-
-/// Appends the arguments of a release: the token or the ID of a waiter, and the rest of `min_hold`.
+/// Appends the arguments of *leave*: the token, and the rest of `min_hold`.
 pub(super) fn with_departure(command: Command, params: &OpParams) -> Command {
-    if let OpArgs::Decline(waiter) = params.args {
-        return command.arg(waiter.to_hex().as_slice()).arg(0_u64).arg("id");
-    }
     let (token, retain) = params.leave();
-    let command = command.arg(token);
-    match retain {
-        Some(rest) => command.arg(rest.as_millis()),
-        None => command,
-    }
+    command.arg(token).arg(retain.map_or(0, Ttl::as_millis))
 }
 
 pub(super) fn on_left(_: &OpParams, reply: Reply) -> Decoded {
     Decoded::Response(match reply {
         Reply::Int(1) => Response::Released,
-        Reply::Int(2) => Response::HandedOver,
         Reply::Int(3) => Response::Retained,
+        Reply::Int(4) => return Decoded::ReleasedWithGap,
         Reply::Int(0) => Response::HeldByOther,
         Reply::Int(-1) => Response::KeyMissing,
         other => return Decoded::unexpected(other),
@@ -253,55 +275,48 @@ pub fn parse_queue_message(message: &[u8]) -> Option<QueueMessage> {
         rest = &rest[end + 1..];
         Some(word)
     };
-    let event = match next_word()? {
-        "enter" => QueueEvent::EnterAgain,
-        "granted" => {
-            let fence = next_word()?.parse().ok()?;
-            QueueEvent::HandedOver { fence: Some(fence).filter(|&fence| fence != 0) }
-        }
+    match next_word()? {
+        "enter" => {}
+        // The fence is for waiters of 1832ad9. Others get it with the reply to their claim.
+        "granted" => _ = next_word()?.parse::<u64>().ok()?,
         _ => return None,
-    };
+    }
     let waiter = WaiterId::parse(next_word()?.as_bytes())?;
     // The key comes last, because it may have any bytes.
-    Some(QueueMessage { key: Key::new(rest).ok()?, waiter, event })
+    Some(QueueMessage { key: Key::new(rest).ok()?, waiter })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Token, Ttl};
+    use crate::{Token, dialect::OpArgs};
 
     #[test]
     fn scripts_find_the_fields_of_a_record() {
-        for ttl in [Duration::from_millis(300), Ttl::MAX] {
-            let entry = QueueEntry {
-                key: Key::new("k").unwrap(),
-                token: Token::from_bytes("abc"),
-                ttl: Ttl::new(ttl).unwrap(),
-                fenced: Some(crate::FenceRetention::DEFAULT),
-                channel: PubSubChannel { name: b"clients".as_slice().into(), is_sharded: false },
-                is_refresh: false,
-            };
-            let command = with_record(Command::new("EVAL"), &entry);
+        let (key, token) = (Key::new("k").unwrap(), Token::from_bytes("abc"));
+        let own = PubSubChannel { name: b"clients".as_slice().into(), is_sharded: false };
+        for (channel, name) in [(Some(own), b"clients".as_slice()), (None, NO_HINTS)] {
+            let fenced = Some(crate::FenceRetention::DEFAULT);
+            let entry = QueueEntry::without_queue(&key, &token, Ttl::ceil(Ttl::MAX), fenced);
+            let entry = QueueEntry { mode: EnterMode::Join(None), channel, ..entry };
+            let params = OpParams { key: key.clone(), args: OpArgs::Enter(entry) };
+            let command = with_entry(Command::new("EVAL"), &params);
             let record = [b"1700000000000000".as_slice(), command.args().last().unwrap()].concat();
-            assert_eq!(&record[25..32], b"a9993e3", "{}", record.escape_ascii());
-            assert_eq!(&record[97..], b"clients", "{}", record.escape_ascii());
-            assert!(entry_lifetime(entry.ttl) <= Duration::from_secs(3), "the scripts assume it");
+            assert_eq!(&record[17..32], b"1250000 a9993e3", "{}", record.escape_ascii());
+            assert_eq!(&record[66..86], b" PUBLISH 0000000250 ", "the offer time, not the TTL");
+            assert_eq!(&record[97..], name, "{}", record.escape_ascii());
         }
     }
 
     #[test]
-    fn messages_name_the_waiter_the_event_and_the_lock() {
+    fn both_messages_name_the_waiter_and_the_lock() {
         let id = "a9993e364706816aba3e25717850c26c9cd0d89d";
         let waiter = WaiterId::new(&Token::from_bytes("abc"));
         let parse = |text: String| parse_queue_message(text.as_bytes());
-        let message =
-            |key: &str, event| Some(QueueMessage { key: Key::new(key).unwrap(), waiter, event });
-        let handed_over = |fence| QueueEvent::HandedOver { fence };
-        assert_eq!(parse(format!("granted 0 {id} k")), message("k", handed_over(None)));
-        let fenced = message("a b\n", handed_over(Some(17)));
-        assert_eq!(parse(format!("granted 17 {id} a b\n")), fenced);
-        assert_eq!(parse(format!("enter {id} k")), message("k", QueueEvent::EnterAgain));
+        let message = |key: &str| Some(QueueMessage { key: Key::new(key).unwrap(), waiter });
+        assert_eq!(parse(format!("granted 0 {id} k")), message("k"));
+        assert_eq!(parse(format!("granted 17 {id} a b\n")), message("a b\n"));
+        assert_eq!(parse(format!("enter {id} k")), message("k"));
         for foreign in ["", "enter", "enter x k", "hello you", "granted 1 x", "granted 1 2 k"] {
             assert_eq!(parse(foreign.to_owned()), None, "{foreign}");
         }

@@ -2,7 +2,7 @@
 
 use super::{
     Command, Decoded, OpParams, Reply,
-    lua::{Form, LuaScript, ScriptEncoding, lua_script, script_encoding},
+    lua::{Form, LuaScript, SCRIPTS, ScriptEncoding, lua_script, script_encoding},
 };
 use crate::op::Response;
 
@@ -15,7 +15,7 @@ pub(super) static RENEW: ScriptEncoding =
     script_encoding!(renew, |_, reply| decode(reply, Response::Renewed));
 /// Deletes the key if it holds the token.
 pub(super) static RELEASE: ScriptEncoding = ScriptEncoding {
-    is_probed: true,
+    probe: Some(SCRIPTS),
     ..script_encoding!(release, |_, reply| decode(reply, Response::Released))
 };
 

@@ -11,7 +11,7 @@ use crate::{
     client::state::ClientState,
     key::slot::{fence_key, slot},
     lease::fence::FenceRetention,
-    op::{Op, PubSubChannel, QueueEntry, Renewal, Response},
+    op::{EnterMode, Op, QueueEntry, Renewal, Response},
     value::{FencedAction, InitialVersion, NewValue, ValueAction, ValueOp, WriteId},
 };
 
@@ -247,7 +247,7 @@ impl Plan {
 
     fn queue(self) -> Feature {
         let entry = QueueEntry::without_queue(&self.key, &self.other, Self::TTL, None);
-        let enter = Op::Enter(QueueEntry { channel: PubSubChannel::generate(), ..entry });
+        let enter = Op::Enter(QueueEntry { mode: EnterMode::Join(None), ..entry });
         let steps = [self.acquire(), (enter, |it| matches!(it, Response::Queued { .. }))];
         let leave = Op::Leave { key: self.key.clone(), token: self.other.clone(), retain: None };
         feature(Kind::Queue, steps, [leave, self.release(&self.token)])

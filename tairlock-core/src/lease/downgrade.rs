@@ -2,7 +2,7 @@
 
 use crate::{
     BackendError, BackendErrorKind, Error, Lease, LeaseState, LossReason, Operation, Permits, Ttl,
-    op::{Op, QueueEntry, Response},
+    op::{EnterMode, Op, QueueEntry, Response},
 };
 
 /// Returns the operation that keeps the permit of a reader, and gives up the others. A repeated one changes nothing.
@@ -13,7 +13,7 @@ pub fn op(lease: &Lease, ttl: Ttl) -> Op {
     let token = lease.token().clone().with_permits(Some(Permits::READ));
     let entry = QueueEntry::without_queue(lease.key(), &token, ttl, None);
     // A lock that was lost is not acquired again.
-    Op::Enter(QueueEntry { is_refresh: true, ..entry })
+    Op::Enter(QueueEntry { mode: EnterMode::Refresh, ..entry })
 }
 
 /// Takes the reply.

@@ -142,14 +142,14 @@ mod tests {
         let hold = crate::options::HoldLimits::default();
         let (fence, confirm) = (None, None);
         let renew = false;
-        let (held_since, hands_over, partial) = (sent, false, false);
+        let (held_since, was_queued, partial) = (sent, false, false);
         let facts = GrantFacts {
             token,
             sent,
             held_since,
             valid_until,
             fence,
-            hands_over,
+            was_queued,
             partial,
             tenure: None,
         };

@@ -13,11 +13,6 @@ pub(super) struct Channels {
 }
 
 impl Channels {
-    /// Returns whether a client listens on `channel`.
-    pub(super) fn is_subscribed(&self, channel: &PubSubChannel) -> bool {
-        self.subscribed.contains(channel)
-    }
-
     /// Publishes a message. Returns whether a client received it.
     pub(super) fn publish(&mut self, channel: &PubSubChannel, message: QueueMessage) -> bool {
         let is_received = self.subscribed.contains(channel);

@@ -68,14 +68,14 @@ impl Store {
     }
 
     /// Returns the fence that follows the last one.
-    pub(super) fn next_fence(&self, key: &Key, now: Timestamp) -> Result<u64, BackendError> {
+    fn next_fence(&self, key: &Key, now: Timestamp) -> Result<u64, BackendError> {
         let last = self.last_fence(key, now)?.map(|(last, _)| last);
         let clock = self.epoch.saturating_add(micros(now));
         next(last, clock).ok_or_else(|| exhausted(key))
     }
 
     /// Stores the last fence, and the token that it is issued to.
-    pub(super) fn put_fence(
+    fn put_fence(
         &mut self,
         key: &Key,
         token: &Token,

@@ -5,10 +5,10 @@
 use foldhash::HashMap;
 
 use crate::{
-    BackendError, Key, Token, Ttl,
+    BackendError, Key, LockKind, Token, Ttl,
     error::backend::BackendErrorKind,
     key::slot::fence_key,
-    op::{KeyState, Op, Renewal, Response, WaiterId},
+    op::{KeyState, Op, Renewal, Response},
     time::Timestamp,
     value::{FencedValue, StoredValue},
 };
@@ -41,6 +41,8 @@ pub struct Store {
     max_version: u64,
     /// The wall clock in microseconds at the zero of the lease clock.
     epoch: u64,
+    /// The time of arrival that a waiter was told last, in microseconds of the wall clock.
+    last_arrival: u64,
     condition: Health,
     tracking: Tracking,
     channels: Channels,
@@ -119,29 +121,12 @@ impl Store {
             Op::AcquireFenced { key, token, ttl, retention } => {
                 self.acquire_fenced(key, token, *ttl, *retention, now)
             }
-            Op::Enter(entry) => self.enter(entry, now),
+            Op::Enter(entry) => self.enter_plain(entry, now),
             Op::Leave { key, token, retain } => self.leave(key, token, *retain, now),
-            Op::Decline { key, waiter } => {
-                let Some(held) = self.token(key, now)?.cloned() else {
-                    // The queue of a free key may be one for permits.
-                    return Ok(Response::KeyMissing);
-                };
-                let unknown = Some(held).filter(|token| WaiterId::new(token) == *waiter);
-                // No entry has an empty token.
-                self.leave(key, &unknown.unwrap_or_else(|| Token::from_bytes("")), None, now)
-            }
             Op::RenewBatch(renewals) => Ok(Response::Batch(
                 renewals.iter().map(|renewal| self.renew(renewal, now)).collect(),
             )),
-            Op::Release { key, token } => Ok(match self.token(key, now)? {
-                Some(held) if held == token => {
-                    self.writable()?;
-                    self.keys.remove(key);
-                    Response::Released
-                }
-                Some(_) => Response::HeldByOther,
-                None => Response::KeyMissing,
-            }),
+            Op::Release { key, token } => self.leave(key, token, None, now),
             Op::AcquireBatch(ops) | Op::ReleaseBatch(ops) => {
                 Ok(Response::Batch(ops.iter().map(|op| self.apply(op, now)).collect()))
             }
@@ -164,6 +149,7 @@ impl Store {
                 Some(seen) => {
                     self.writable()?;
                     self.keys.remove(key);
+                    self.hand_over(key, LockKind::Exclusive, None, now);
                     Ok(Response::ForceReleased(seen))
                 }
             },

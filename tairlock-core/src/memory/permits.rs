@@ -4,14 +4,10 @@ mod leases;
 
 use foldhash::HashMap;
 
-use super::{Entry, Health, Store, Value, granted, out_of_memory};
+use super::{Entry, Health, Store, Value, granted};
 use crate::{
     BackendError, Key, LockKind, Token, Ttl,
-    key::slot::queue_key,
-    op::{
-        KeyState, Op, PermitHolder, PermitHolders, PermitsOp, QueueEntry, QueueEvent, Response,
-        WaiterId, invalid_queue,
-    },
+    op::{EnterMode, KeyState, Op, PermitHolder, PermitHolders, PermitsOp, QueueEntry, Response},
     time::Timestamp,
     token::permits::Permits,
 };
@@ -56,13 +52,12 @@ impl Store {
             Op::Acquire { .. } | Op::AcquireFenced { .. } | Op::Enter(_) => {
                 Ok(Response::OtherKind(found?))
             }
-            Op::Decline { key, waiter } if found.is_some() => self.decline(key, *waiter, now),
             Op::Inspect(key) => Ok(Response::Holders(self.permit_holders(key, now)?)),
             Op::ForceRelease(key) => {
                 let holders = self.permit_holders(key, now)?;
                 self.writable().map(|()| {
                     self.delete(key, now);
-                    self.notify_first(key, now);
+                    self.notify_first(key, holders.kind, now);
                     Response::ForceReleasedAll(holders)
                 })
             }
@@ -75,76 +70,32 @@ impl Store {
         entry: &QueueEntry,
         now: Timestamp,
     ) -> Result<Response, BackendError> {
-        let QueueEntry { key, token, ttl, fenced, channel, is_refresh } = entry;
-        let Some(Permits { kind, count }) = token.permits() else { return Ok(Response::Busy) };
-        let found = self.kind(key, now)?;
-        let held = self.holders(key, now).and_then(|holders| holders.leases.get(token));
-        // A holder keeps its permits when their number changes.
-        if let Some((held, end)) = held.copied() {
-            let is_attempt = channel.name.is_empty() && !is_refresh;
-            if !is_attempt {
-                self.writable()?;
-                self.remove_waiter(key, token, now);
-            }
-            let is_full = is_attempt && self.condition == Health::OutOfMemory;
-            let fence = match fenced {
-                Some(retention) => Some(self.fence_of_grant(
-                    key,
-                    token,
-                    retention.record_ttl(*ttl),
-                    true,
-                    is_full,
-                    now,
-                )?),
-                None => None,
-            };
-            if is_attempt {
-                return Ok(granted(fence, true));
-            }
-            // A writer that becomes a reader gives up the rest of its permits.
-            self.put_permits(key, kind, (token, count.min(held)), *ttl, now);
-            self.keep_extension(key, token, end, now);
-            if count < held {
-                _ = self.hand_over_permits(key, kind, None, now);
-            }
-            return Ok(granted(fence, true));
-        }
-        if let Some(found) = found.filter(|found| *found != kind) {
-            return Ok(Response::OtherKind(found));
-        }
-        let joins = !channel.name.is_empty();
-        if (joins || *is_refresh) && self.is_foreign_queue(key, now) {
-            return Err(invalid_queue(&queue_key(key)));
-        }
-        if *is_refresh && !self.is_waiting(key, token, now) {
-            return Ok(Response::NotQueued);
-        }
-        let is_free = self.used(key, now) + u64::from(count) <= u64::from(kind.capacity());
-        let is_unused = self.waiters(key, now).is_none();
-        let mut is_next = || {
-            self.first_listening(key, Some(token), now).is_none_or(|first| first.token == *token)
-        };
-        if !is_refresh && is_free && (is_unused || !joins && is_next()) {
-            let response = self.grant_permits(entry, now)?;
-            self.remove_waiter(key, token, now);
-            _ = self.hand_over_permits(key, kind, None, now);
-            return Ok(response);
-        }
-        if !joins {
+        let QueueEntry { key, token, ttl, mode, adopts_permits, .. } = entry;
+        let Some(Permits { kind: wanted, count }) = token.permits() else {
             return Ok(Response::Busy);
-        }
-        if self.condition == Health::OutOfMemory {
-            return Err(out_of_memory());
+        };
+        let kind = self.kind(key, now)?.unwrap_or(wanted);
+        // A holder keeps its permits when their number changes.
+        let Some(&(held, end)) = self.holders(key, now).and_then(|all| all.leases.get(token)) else {
+            let is_accepted = kind == wanted || (*adopts_permits && kind.name() == wanted.name());
+            if !is_accepted || kind.capacity() < count {
+                return Ok(Response::OtherKind(kind));
+            }
+            return self.enter(entry, kind, now);
+        };
+        if *mode == EnterMode::Try {
+            let is_full = self.condition == Health::OutOfMemory;
+            return Ok(granted(self.fence_for(entry, true, is_full, now)?, true));
         }
         self.writable()?;
-        self.enroll(entry, now);
-        let (_, own) = self.hand_over_permits(key, kind, Some(token), now);
-        if let Some(response) = own {
-            return response;
+        let fence = self.fence_for(entry, true, false, now)?;
+        // A late claim may follow an extension or a downgrade, so it neither shortens the lease nor raises its permits.
+        self.remove_lease(key, token, now);
+        self.put_permits(key, kind, (token, count.min(held)), end.max(now + ttl.as_duration()), now);
+        if count < held {
+            self.hand_over(key, kind, None, now);
         }
-        let position = self.waiters(key, now).map_or(0, |waiters| waiters.position(token));
-        let end = self.holders(key, now).and_then(|holders| holders.next_end()).unwrap_or(now);
-        Ok(Response::Queued { position, holder_ttl: Some(end.since(now)) })
+        Ok(granted(fence, true))
     }
 
     fn release_permits(
@@ -158,38 +109,37 @@ impl Store {
             self.writable()?;
         }
         self.remove_waiter(key, token, now);
-        let own = token.permits().map(|permits| permits.kind);
-        let kind = match (self.kind(key, now), own) {
-            (Ok(Some(LockKind::Exclusive)) | Err(_), _) => return Ok(Response::HeldByOther),
-            (Ok(Some(kind)), _) => kind,
+        let kind = match self.kind(key, now) {
+            Ok(Some(LockKind::Exclusive)) | Err(_) => return Ok(Response::HeldByOther),
+            Ok(Some(kind)) => kind,
             // The caller's number of permits may be outdated. The first waiter brings its own.
-            (Ok(None), Some(_)) => {
-                self.notify_first(key, now);
+            Ok(None) => {
+                self.notify_first(key, LockKind::ReadWrite, now);
                 return Ok(Response::KeyMissing);
             }
-            (Ok(None), None) => return Ok(Response::KeyMissing),
         };
-        let held = self.holders(key, now).is_some_and(|holders| holders.leases.contains_key(token));
-        if !held {
-            _ = self.hand_over_permits(key, kind, None, now);
+        let Some(&(count, _)) = self.holders(key, now).and_then(|all| all.leases.get(token)) else {
+            self.hand_over(key, kind, None, now);
             return Ok(Response::KeyMissing);
-        }
+        };
         self.writable()?;
-        self.tracking.changed(key);
-        let holders = self.holders(key, now);
-        let (count, _) =
-            holders.and_then(|holders| holders.leases.remove(token)).unwrap_or((0, now));
+        self.remove_lease(key, token, now);
         if let Some(rest) = retain {
-            // A key without other holders ends with this one.
-            _ = self.holders(key, now);
-            self.put_permits(key, kind, (token, count), rest, now);
-            self.notify_first(key, now);
+            self.put_permits(key, kind, (token, count), now + rest.as_duration(), now);
+            self.notify_first(key, kind, now);
             return Ok(Response::Retained);
         }
-        let (is_handed_over, _) = self.hand_over_permits(key, kind, None, now);
-        // Removes the key if nobody holds a permit.
+        self.hand_over(key, kind, None, now);
+        Ok(Response::Released)
+    }
+
+    /// Removes a lease, and the key if it was the last one.
+    fn remove_lease(&mut self, key: &Key, token: &Token, now: Timestamp) {
+        if let Some(holders) = self.holders(key, now) {
+            holders.leases.remove(token);
+        }
         _ = self.holders(key, now);
-        Ok(if is_handed_over { Response::HandedOver } else { Response::Released })
+        self.tracking.changed(key);
     }
 
     /// Executes [`Op::Resize`] at `now`.
@@ -210,109 +160,19 @@ impl Store {
             holders.kind = kind;
         }
         self.tracking.changed(key);
-        _ = self.hand_over_permits(key, kind, None, now);
+        self.hand_over(key, kind, None, now);
         Ok(Response::Resized)
     }
 
-    /// Passes on a permit that was granted to a waiter which the client does not know.
-    fn decline(
-        &mut self,
-        key: &Key,
-        waiter: WaiterId,
-        now: Timestamp,
-    ) -> Result<Response, BackendError> {
-        let holders = self.holders(key, now);
-        let mut tokens = holders.into_iter().flat_map(|holders| holders.leases.keys());
-        let unknown = tokens.find(|token| WaiterId::new(token) == waiter).cloned();
-        self.release_permits(key, &unknown.unwrap_or_else(|| Token::from_bytes("")), None, now)
-    }
-
-    /// Hands permits over to the live waiters, in order of arrival, until one of them wants more than are left. Returns whether
-    /// another client got some, and the response to the waiter `own` if it got its permits.
-    fn hand_over_permits(
-        &mut self,
-        key: &Key,
-        kind: LockKind,
-        own: Option<&Token>,
-        now: Timestamp,
-    ) -> (bool, Option<Result<Response, BackendError>>) {
-        let (mut is_handed_over, mut response) = (false, None);
-        // While every permit is in use, no waiter is looked at.
-        while self.used(key, now) < u64::from(kind.capacity()) {
-            let Some(entry) = self.first_listening(key, own, now) else { break };
-            let count = entry.token.permits().map_or(0, |permits| permits.count);
-            if self.used(key, now) + u64::from(count) > u64::from(kind.capacity()) {
-                break;
-            }
-            self.remove_waiter(key, &entry.token, now);
-            if own == Some(&entry.token) {
-                response = Some(self.grant_permits(&entry, now));
-                continue;
-            }
-            // Without a fence, the waiter requests it, and receives the error.
-            let fence = entry.fenced.and_then(|_| self.next_fence(key, now).ok());
-            if let Some((fence, retention)) = fence.zip(entry.fenced) {
-                self.put_fence(key, &entry.token, retention.record_ttl(entry.ttl), fence, now);
-            }
-            if self.publish(&entry, QueueEvent::HandedOver { fence }) {
-                self.put_permits(key, kind, (&entry.token, count), entry.ttl, now);
-                is_handed_over = true;
-            }
-        }
-        (is_handed_over, response)
-    }
-
-    /// Returns the first waiter whose client still listens. Removes those ahead of it.
-    fn first_listening(
-        &mut self,
-        key: &Key,
-        own: Option<&Token>,
-        now: Timestamp,
-    ) -> Option<QueueEntry> {
-        while let Some(entry) = self.first_alive(key, now) {
-            if own == Some(&entry.token) || self.channels.is_subscribed(&entry.channel) {
-                return Some(entry);
-            }
-            self.remove_waiter(key, &entry.token, now);
-        }
-        None
-    }
-
-    fn grant_permits(
-        &mut self,
-        QueueEntry { key, token, ttl, fenced, .. }: &QueueEntry,
-        now: Timestamp,
-    ) -> Result<Response, BackendError> {
-        let is_full = self.condition == Health::OutOfMemory;
-        let fence = match fenced {
-            Some(retention) => Some(self.fence_of_grant(
-                key,
-                token,
-                retention.record_ttl(*ttl),
-                false,
-                is_full,
-                now,
-            )?),
-            None if is_full => return Err(out_of_memory()),
-            None => None,
-        };
-        self.writable()?;
-        if let Some(Permits { kind, count }) = token.permits() {
-            self.put_permits(key, kind, (token, count), *ttl, now);
-        }
-        Ok(granted(fence, false))
-    }
-
-    /// Stores the permits of `token` for a new lease. The key outlives every lease.
-    fn put_permits(
+    /// Stores the permits of `token` for a lease until `end`. The key outlives every lease.
+    pub(super) fn put_permits(
         &mut self,
         key: &Key,
         kind: LockKind,
         (token, count): (&Token, u32),
-        ttl: Ttl,
+        end: Timestamp,
         now: Timestamp,
     ) {
-        let end = now + ttl.as_duration();
         let new = || {
             let holders = Holders { kind, leases: HashMap::default() };
             Entry { value: Value::Permits(holders), expires: end }
@@ -360,8 +220,15 @@ impl Store {
         Ok(self.token(key, now)?.map(|_| LockKind::Exclusive))
     }
 
-    fn used(&mut self, key: &Key, now: Timestamp) -> u64 {
-        self.holders(key, now).map_or(0, |holders| holders.used())
+    /// Returns the number of permits in use. A plain lock has one.
+    pub(super) fn used(&mut self, key: &Key, now: Timestamp) -> u64 {
+        let used = self.holders(key, now).map(|holders| holders.used());
+        used.unwrap_or_else(|| self.expires(key, now).is_some().into())
+    }
+
+    /// Returns the end of the first lease of permits.
+    pub(super) fn next_end(&mut self, key: &Key, now: Timestamp) -> Option<Timestamp> {
+        self.holders(key, now)?.next_end()
     }
 
     /// Returns the holders whose leases have not ended. Removes the others, and the key if none is left.

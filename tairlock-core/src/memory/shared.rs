@@ -61,7 +61,7 @@ impl SharedStore {
             let result = look(&mut store);
             (result, store.take_invalidations(), store.take_messages())
         };
-        // As on a server: the message comes first, and makes the invalidation of the hand-over needless.
+        // As on a server: the message comes first, and makes the invalidation of the offer needless.
         for (channel, message) in messages {
             let on_message =
                 lock_ignoring_poison(&self.subscribers).channels.get(&channel).cloned();

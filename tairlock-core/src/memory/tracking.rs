@@ -35,7 +35,6 @@ impl Tracking {
                 Op::AcquireFenced { key, .. },
                 Response::GrantedFenced { already_held: false, .. },
             )
-            | (Op::Release { key, .. }, Response::Released)
             | (Op::Retain(Renewal { key, .. }), Response::Retained)
             | (Op::ForceRelease(key), Response::ForceReleased(_))
             | (Op::Resume { key, .. }, Response::Renewed)

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 pub use claim::Claim;
 pub(crate) use permits::PermitsOp;
-pub(crate) use queue::{MAX_HANDOVER_RUN, invalid_queue};
+pub(crate) use queue::invalid_queue;
 pub use queue::{
-    PubSubChannel, QueueEntry, QueueEvent, QueueMessage, WaiterId, entry_lifetime, refresh_interval,
+    EnterMode, MAX_OFFER, MIN_OFFER, PubSubChannel, QueueEntry, QueueMessage, REFRESH_INTERVAL, WaiterId,
 };
 pub use response::{KeyState, PermitHolder, PermitHolders, Response};
 
@@ -48,11 +48,11 @@ pub enum Op {
         /// The time for which the fence is stored after the lease.
         retention: FenceRetention,
     },
-    /// Acquires the lock if it is free and no live waiter is ahead. Otherwise joins the server's queue, or refreshes the
-    /// entry there. A repeated request changes nothing else, so it also resolves a lost reply.
+    /// Claims the lock if the key holds the token, or acquires it if it is free and no live waiter is ahead. Otherwise joins the
+    /// server's queue, or refreshes the entry there. A repeated request changes nothing else, so it also resolves a lost reply.
     Enter(QueueEntry),
-    /// Leaves the server's queue. If the key holds the token, the lock is handed over to the first live waiter, or
-    /// released if there is none.
+    /// Leaves the server's queue, and releases the lock if the key holds the token. A free lock is offered to the first live
+    /// waiter.
     Leave {
         /// The lock.
         key: Key,
@@ -61,17 +61,10 @@ pub enum Op {
         /// The rest of `min_hold`, for which the key stays.
         retain: Option<Ttl>,
     },
-    /// Passes on a lock that was handed over to a waiter which this client does not know. A promoted replica may have the
-    /// queue of an earlier time.
-    Decline {
-        /// The lock.
-        key: Key,
-        /// The waiter whose token the key may hold.
-        waiter: WaiterId,
-    },
     /// Renews the leases whose keys still hold their tokens.
     RenewBatch(Vec<Renewal>),
-    /// Releases the lock if the key still holds the token.
+    /// Releases the lock if the key still holds the token, which was never in the queue. A free lock is offered to the first live
+    /// waiter, on a server in a second round trip.
     Release {
         /// The lock.
         key: Key,
@@ -203,7 +196,6 @@ impl Op {
             | Self::AcquireFenced { key, .. }
             | Self::Enter(QueueEntry { key, .. })
             | Self::Leave { key, .. }
-            | Self::Decline { key, .. }
             | Self::Release { key, .. }
             | Self::Retain(Renewal { key, .. })
             | Self::Inspect(key)

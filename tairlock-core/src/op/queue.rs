@@ -6,43 +6,48 @@ use crate::{
     BackendError, BackendErrorKind, FenceRetention, Key, Label, Token, Ttl, key::slot::slot_tag,
 };
 
-/// The longest interval at which a waiter refreshes its entry: the time that a lost message costs.
-const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest time for which a lock is offered to a waiter, unless its TTL is shorter.
+pub const MIN_OFFER: Duration = Duration::from_millis(250);
 
-/// The number of refreshes that an entry outlives.
-const MISSED_REFRESHES: u32 = 3;
+/// The longest such time.
+pub const MAX_OFFER: Duration = Duration::from_secs(1);
 
-/// The time for which a lock is handed over without a gap. Clients that poll for the key get it in the gap.
-pub(crate) const MAX_HANDOVER_RUN: Duration = Duration::from_millis(100);
+/// The interval at which a waiter with hints refreshes its entry: the time that a lost hint costs.
+pub const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the interval at which a waiter refreshes its entry. A lease that is handed over is at most that old.
-#[must_use]
-pub fn refresh_interval(ttl: Ttl) -> Duration {
-    (ttl.as_duration() / 3).min(MAX_REFRESH_INTERVAL)
-}
-
-/// Returns the time after which a server skips a waiter that has not refreshed its entry.
-#[must_use]
-pub fn entry_lifetime(ttl: Ttl) -> Duration {
-    refresh_interval(ttl) * MISSED_REFRESHES
-}
-
-/// A place in the server's queue for a lock.
+/// The arguments of *enter*: the lease that the caller wants, and its entry in the server's queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueEntry {
     /// The lock.
     pub key: Key,
-    /// The token that the key receives when the lock is granted.
+    /// The token that the key receives when the lock is offered or granted.
     pub token: Token,
     /// The lease's duration.
     pub ttl: Ttl,
     /// The time for which the fence of the grant is stored after the lease; `None` if the grant issues none.
     pub fenced: Option<FenceRetention>,
-    /// The channel on which the waiter receives messages.
-    pub channel: PubSubChannel,
-    /// Whether the token was enqueued before. It is not enqueued again if the server has no entry of it: a late message
-    /// about the earlier entry would be taken for a hand-over.
-    pub is_refresh: bool,
+    /// Whether the caller accepts the number of permits that a semaphore in use has.
+    pub adopts_permits: bool,
+    /// What becomes of a caller that does not get the lock.
+    pub mode: EnterMode,
+    /// The channel on which the waiter receives hints; `None` if it polls.
+    pub channel: Option<PubSubChannel>,
+    /// The time for which a release stores the token, so that the waiter can claim the lock.
+    pub offer: Ttl,
+    /// The time after which the server skips the waiter, unless it enters again.
+    pub lifetime: Duration,
+}
+
+/// The effect of *enter* on the queue. In every mode, a caller whose token is stored is told so.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EnterMode {
+    /// The caller takes a free lock for which nobody waits, and never joins the queue.
+    Try,
+    /// The caller joins the queue: at the server's time of an earlier arrival, in microseconds, or else at the end.
+    Join(Option<u64>),
+    /// The caller refreshes its entry. Without one, it neither joins nor takes a free lock: the request may arrive after its
+    /// caller has left.
+    Refresh,
 }
 
 impl QueueEntry {
@@ -54,9 +59,17 @@ impl QueueEntry {
         ttl: Ttl,
         fenced: Option<FenceRetention>,
     ) -> Self {
-        let (key, token) = (key.clone(), token.clone());
-        let channel = PubSubChannel { name: [].into(), is_sharded: false };
-        Self { key, token, ttl, fenced, channel, is_refresh: false }
+        Self {
+            key: key.clone(),
+            token: token.clone(),
+            ttl,
+            fenced,
+            adopts_permits: false,
+            mode: EnterMode::Try,
+            channel: None,
+            offer: ttl.min(Ttl::ceil(MIN_OFFER)),
+            lifetime: REFRESH_INTERVAL + MIN_OFFER,
+        }
     }
 }
 
@@ -120,28 +133,13 @@ impl fmt::Debug for WaiterId {
     }
 }
 
-/// A message to one waiter of a client.
+/// A hint to one waiter of a client: it should enter now. A hint grants nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueMessage {
     /// The lock.
     pub key: Key,
     /// The waiter.
     pub waiter: WaiterId,
-    /// The event.
-    pub event: QueueEvent,
-}
-
-/// An event in the server's queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum QueueEvent {
-    /// The lock was handed over to the waiter: the key holds its token.
-    HandedOver {
-        /// The fence; `None` if none was requested, or if it could not be issued.
-        fence: Option<u64>,
-    },
-    /// The waiter is the first in the queue, and must enter again: the lock is free, its holder's time changed, or
-    /// the waiter ahead has left.
-    EnterAgain,
 }
 
 /// Returns the error for a lock whose queue is stored at `at`, where another program has a value.
@@ -157,15 +155,6 @@ pub(crate) fn invalid_queue(at: &Key) -> BackendError {
 mod tests {
     use super::*;
     use crate::key::slot::slot;
-
-    #[test]
-    fn refresh_follows_the_ttl_up_to_a_second() {
-        let ttl = |ms| Ttl::new(Duration::from_millis(ms)).unwrap();
-        assert_eq!(refresh_interval(ttl(30_000)), Duration::from_secs(1));
-        assert_eq!(refresh_interval(ttl(300)), Duration::from_millis(100));
-        assert_eq!(entry_lifetime(ttl(30_000)), Duration::from_secs(3));
-        assert_eq!(entry_lifetime(ttl(300)), Duration::from_millis(300));
-    }
 
     #[test]
     fn sharded_channel_is_in_the_slot_of_the_lock() {

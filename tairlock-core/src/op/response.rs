@@ -57,18 +57,18 @@ pub enum Response {
     Queued {
         /// The number of waiters ahead.
         position: u64,
-        /// The time until the lock's key expires; `None` if it never does.
+        /// The time until the lock may be free without a release; `None` if its key never expires.
         holder_ttl: Option<Duration>,
+        /// The server's time in microseconds. That of the first reply is the waiter's time of arrival.
+        server_time: u64,
     },
     /// [`Op::Enter`](super::Op::Enter) of a token that was enqueued before: it neither waits nor holds the lock.
     NotQueued,
-    /// [`Op::Leave`](super::Op::Leave): the lock is handed over to a waiter.
-    HandedOver,
     /// Renewal or [`Op::Resume`](super::Op::Resume): the lease is renewed.
     Renewed,
     /// Renewal on a quorum: the lease is renewed, and a member whose reply was lost may execute the renewal at any later time.
     RenewedByMajority,
-    /// Release: the lock is released.
+    /// Release: the lock is released, and perhaps offered to a waiter.
     Released,
     /// [`Op::Retain`](super::Op::Retain): the key is retained for the rest of `min_hold`.
     Retained,

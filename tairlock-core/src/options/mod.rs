@@ -119,6 +119,8 @@ pub struct LockOptions {
     pub confirm: Option<Confirm>,
     /// The permits to acquire, of a lock with several holders; `None` for a plain lock.
     pub permits: Option<Permits>,
+    /// Whether the caller accepts the number of permits that a semaphore in use has.
+    pub adopts_permits: bool,
 }
 
 /// The shortest and the longest time that a lock is held.
@@ -148,6 +150,7 @@ impl LockOptions {
             reentrant: false,
             name: None,
             permits: None,
+            adopts_permits: false,
             label: None,
         }
     }

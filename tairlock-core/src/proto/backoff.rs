@@ -34,10 +34,10 @@ impl Backoff {
         )
     }
 
-    /// Returns one pause, between a half and one and a half times `mean`.
-    pub(crate) fn around(mean: Duration, seed: u64) -> Duration {
+    /// Draws one pause between a half and one and a half times `mean`, apart from the sequence.
+    pub(crate) fn around(&mut self, mean: Duration) -> Duration {
         let (floor, bound) = (mean / 2, mean.saturating_add(mean / 2));
-        Self::new(seed, floor, bound, bound).next().unwrap_or(mean)
+        Self::new(self.random.next(), floor, bound, bound).next().unwrap_or(mean)
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{
     BackendError, BackendErrorKind, Key, Token, Ttl,
-    op::{ConfirmedOp, Op, Renewal, Response, WAIT_OVERRUN},
+    op::{ConfirmedOp, Op, QueueEntry, Renewal, Response, WAIT_OVERRUN},
 };
 
 /// The steps of one confirmed operation on one exclusive connection. The driver sends [`ConfirmSequence::next_op`] and
@@ -188,6 +188,7 @@ fn grant_parts(op: &Op) -> Option<(&Key, &Token, Ttl)> {
     match op {
         Op::Acquire { key, token, ttl }
         | Op::AcquireFenced { key, token, ttl, .. }
+        | Op::Enter(QueueEntry { key, token, ttl, .. })
         | Op::Resume { key, token, ttl, .. } => Some((key, token, *ttl)),
         _ => None,
     }

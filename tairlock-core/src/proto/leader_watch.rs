@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use super::{Channel, Event, RequestId, StateMachine, Step, listener::REFUSED_PAUSE};
 use crate::{
     BackendError, BackendErrorKind, Token, election::LeaderState, time::Timestamp,
-    wait_queue::KeyObserver,
+    keys::KeyObserver,
 };
 
 /// The interval of the reads without invalidations.

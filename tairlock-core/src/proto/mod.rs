@@ -11,6 +11,7 @@ mod confirm;
 mod connect;
 mod drop_streak;
 mod failover;
+mod key_watch;
 mod leader_watch;
 pub mod lease_manager;
 mod listener;
@@ -28,7 +29,6 @@ use std::time::Duration;
 
 pub use acquire::{
     Acquire,
-    contention::{Contention, ContentionTracker},
     outcome::AcquireOutcome,
     together::Together,
 };
@@ -73,9 +73,8 @@ pub use value::{
 
 use crate::{
     BackendError,
-    op::{Op, QueueEvent, Response, WaiterId},
+    op::{Op, Response},
     time::Timestamp,
-    wait_queue::Notification,
 };
 
 /// A state machine without I/O. A driver polls it, sends its operations, and passes the replies to it.
@@ -134,22 +133,8 @@ pub struct RequestId(pub u64);
 pub enum Event {
     /// The reply to a request, or the error in its place.
     Reply(RequestId, Result<Response, BackendError>),
-    /// The waiter reached the head of the local queue.
-    QueueHead,
     /// The key changed, or may have changed: an invalidation arrived, or the listener was lost.
     KeyChanged,
-    /// An event of the server's queue concerns the waiter with this ID.
-    Queue(WaiterId, QueueEvent),
-}
-
-impl From<Notification> for Event {
-    fn from(notification: Notification) -> Self {
-        match notification {
-            Notification::KeyChanged => Self::KeyChanged,
-            Notification::Head => Self::QueueHead,
-            Notification::Queue(waiter, event) => Self::Queue(waiter, event),
-        }
-    }
 }
 
 /// The connection that carries an acquire's operations.

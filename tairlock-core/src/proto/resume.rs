@@ -90,7 +90,7 @@ impl Resumption {
                     held_since: self.began,
                     valid_until,
                     fence,
-                    hands_over: true,
+                    was_queued: false,
                     partial,
                     tenure: None,
                 };

@@ -7,7 +7,7 @@ use tairlock_core::{
     memory::{ChannelSubscription, SharedStore, Subscription},
     op::{Op, PubSubChannel, Response},
     proto::{Invalidation, OnInvalidation},
-    wait_queue::QueueSupport,
+    keys::QueueSupport,
 };
 
 use super::{Backend, Connection, SharedConnection, Subscribe};

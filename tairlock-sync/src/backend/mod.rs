@@ -14,7 +14,7 @@ use tairlock_core::{
     doctor::Examination,
     op::{Op, PubSubChannel, Response},
     proto::{Address, OnInvalidation},
-    wait_queue::QueueSupport,
+    keys::QueueSupport,
 };
 
 use crate::{BackendError, BackendErrorKind, Confirm, Key};

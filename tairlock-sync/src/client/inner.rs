@@ -6,7 +6,7 @@ use tairlock_core::{
     client::{config::ClientOptions, state::ClientState},
     doctor::Examination,
     options::WaitMode,
-    wait_queue::QueueSupport,
+    keys::QueueSupport,
 };
 
 use crate::{
@@ -32,18 +32,15 @@ impl Inner {
         let state = ClientState::new(options, seed);
         let Backend { commands, background, confirm: confirm_connection, tracking } = backend;
         let can_confirm = confirm_connection.is_some();
-        state.queue.set_support(commands.queue_support());
+        state.keys.set_support(commands.queue_support());
         let listener = tracking.filter(|_| wait_mode == WaitMode::Push).map(|tracking| {
-            let (queue, timeout) = (Arc::clone(&state.queue), state.timeouts.response);
-            Listener::new(tracking, queue, timeout, clock.clone())
+            Listener::new(tracking, Arc::clone(&state.keys), clock.clone())
         });
         let lease_worker = LeaseWorker::new(
             background,
             confirm_connection,
             listener.clone(),
-            state.timeouts.response,
-            state.fence_retention,
-            clock,
+            &state,
         );
         Self { commands, lease_worker, listener, state, can_confirm }
     }

@@ -90,7 +90,7 @@ impl Client {
             self.inner().lease_worker.with_manager(|manager| manager.on_force_released(token))
         };
         let holder = Holder::from_reply(key.clone(), Operation::ForceRelease, reply, own);
-        self.inner().state.queue.notify_head(&key);
+        self.inner().state.keys.on_changed(&key);
         holder
     }
 }

@@ -14,7 +14,7 @@ use std::{
 
 use event_listener::{Event, EventListener};
 use tairlock_core::{
-    FenceRetention,
+    client::state::ClientState,
     lease::expiry::Timers,
     op::{Op, Response},
     proto::{self, LeaseChannel, LeaseManager, RequestId, StateMachine},
@@ -59,19 +59,18 @@ impl LeaseWorker {
         connection: SharedConnection,
         confirm: Option<SharedConnection>,
         listener: Option<Arc<Listener>>,
-        response_timeout: Duration,
-        fence_retention: FenceRetention,
-        clock: Clock,
+        state: &ClientState,
     ) -> Arc<Self> {
         describe();
+        let clock = state.clock.clone();
         let nodes = Arc::clone(&connection);
         let watched = listener.as_ref().map(|listener| Arc::clone(listener.watched_keys()));
-        let wake = watched.as_ref().map_or_else(Arc::default, |watched| Arc::clone(watched.wake()));
-        let manager = LeaseManager::new(response_timeout)
-            .with_fence_retention(fence_retention)
+        let wake = Arc::clone(state.keys.wake_worker());
+        let manager = LeaseManager::new(state.timeouts.response)
+            .with_fence_retention(state.fence_retention)
             .with_nodes(move |key| nodes.node_of(key))
             .with_timers(Timers { clock: clock.clone(), ..Timers::default() })
-            .with_server_queue(connection.queue_support())
+            .with_keys(Arc::clone(&state.keys))
             .with_watches(watched);
         Arc::new_cyclic(|this| Self {
             manager: Mutex::new(manager),

@@ -5,10 +5,10 @@ use std::{fmt, sync::Arc, thread, time::Duration};
 
 use tairlock_core::{
     client::invalidations::Invalidations,
-    op::{Op, PubSubChannel, Response},
+    op::{Op, Response},
     proto::{ListenerAccess, OnInvalidation, WatchedKeys},
     time::Clock,
-    wait_queue::WaitQueue,
+    keys::Keys,
 };
 
 use crate::{
@@ -21,24 +21,17 @@ use crate::{
 pub(crate) struct Listener {
     tracking: Arc<dyn Subscribe>,
     invalidations: Invalidations<SharedConnection>,
-    response_timeout: Duration,
     clock: Clock,
 }
 
 impl Listener {
     pub(crate) fn new(
         tracking: Arc<dyn Subscribe>,
-        queue: Arc<WaitQueue>,
-        response_timeout: Duration,
+        keys: Arc<Keys>,
         clock: Clock,
     ) -> Arc<Self> {
-        let invalidations = Invalidations::new(queue);
-        Arc::new(Self { tracking, invalidations, response_timeout, clock })
-    }
-
-    /// Returns the channel on which the client receives the messages of the server's queues.
-    pub(crate) const fn channel(&self) -> &PubSubChannel {
-        self.invalidations.channel()
+        let invalidations = Invalidations::new(keys);
+        Arc::new(Self { tracking, invalidations, clock })
     }
 
     /// Returns the keys whose changes wake the lease worker.
@@ -82,20 +75,11 @@ impl Listener {
             if let Some(listener) = listener.upgrade() {
                 let now = listener.clock.now();
                 listener.invalidations.on_invalidation(generation, invalidation, now);
-                listener.decline();
             }
         });
-        match Arc::clone(&self.tracking).subscribe(self.channel().clone(), on_invalidation) {
+        match Arc::clone(&self.tracking).subscribe(self.invalidations.channel().clone(), on_invalidation) {
             Ok(connection) => self.invalidations.on_connected(generation, connection),
             Err(error) => self.invalidations.on_connect_failed(generation, error, self.clock.now()),
-        }
-    }
-
-    /// Passes on the locks that were handed over to waiters which have left.
-    fn decline(self: &Arc<Self>) {
-        for op in self.invalidations.take_declined() {
-            // If it fails, the lock expires.
-            _ = self.send(&op, self.response_timeout);
         }
     }
 

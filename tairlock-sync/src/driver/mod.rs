@@ -35,7 +35,9 @@ pub(crate) trait Transport<C> {
     fn listen(&self) -> EventListener;
 
     /// Returns the event for the machine after a notification, if there is one.
-    fn pending_event(&self) -> Option<Event>;
+    fn pending_event(&self) -> Option<Event> {
+        None
+    }
 
     /// Called when the machine has nothing to do but wait.
     fn on_idle(&self) {}

@@ -12,7 +12,7 @@ use tairlock_core::{
     op::{Op, Response},
     proto::{self, Channel, LeaderWatch, StateMachine},
     sync::lock_ignoring_poison,
-    wait_queue::KeyObserver,
+    keys::KeyObserver,
 };
 
 use super::Election;
@@ -60,7 +60,7 @@ impl Election {
         if inner.state.is_closed() {
             return Err(Error::Closed);
         }
-        let observer = Arc::new(inner.state.queue.observe(key));
+        let observer = Arc::new(KeyObserver::new(&inner.state.keys, key));
         let machine = LeaderWatch::new(Arc::clone(&observer), inner.state.timeouts.response);
         Ok(LeaderObserver { inner: Arc::clone(inner), observer, machine: Mutex::new(machine) })
     }

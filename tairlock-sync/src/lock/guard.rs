@@ -9,7 +9,7 @@ use tairlock_core::{
     options::LockOptions,
     proto::{DropStreak, Grant, LeaseHandle, Release, ReleaseBatch, ReleaseReply, StateMachine},
     telemetry::LeaseTelemetry,
-    wait_queue::Ticket,
+    keys::Ticket,
 };
 
 use crate::{
@@ -301,7 +301,6 @@ impl LockGuard {
 
     fn start_release(&self) -> Release {
         let now = self.client.state.clock.now();
-        self.client.state.contention.record_release(self.lease.key(), now);
         self.client
             .lease_worker
             .with_manager(|manager| manager.start_release(&self.lease, self.handle, now))

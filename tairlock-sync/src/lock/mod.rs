@@ -11,18 +11,17 @@ use std::{
     time::Duration,
 };
 
-use event_listener::{Event, EventListener};
+use event_listener::EventListener;
 use tairlock_core::{
     client::invalidations::no_listener,
     lease::set::LockSet,
     macro_support::reentrancy::find_reentrant,
     op::{Op, Response},
     options::LockOptions,
-    proto::{self, Acquire, Channel, OrphanedToken},
+    proto::{Acquire, Channel, OrphanedToken},
     sync::lock_ignoring_poison,
     telemetry::{AcquireTelemetry, WaiterGauge, log_outage, record_rejected},
     token::permits::Permits,
-    wait_queue::Ticket,
 };
 
 use self::guard::LockGuard;
@@ -154,8 +153,6 @@ impl Lock {
 struct AcquireCall<'a> {
     inner: &'a Arc<Inner>,
     machine: Mutex<Acquire>,
-    /// The place in the local queue; `None` if the call does not wait.
-    ticket: Option<Ticket>,
     waiters: Mutex<WaiterGauge>,
     connection: SharedConnection,
     key: Key,
@@ -164,18 +161,11 @@ struct AcquireCall<'a> {
 
 impl<'a> AcquireCall<'a> {
     fn new(inner: &'a Arc<Inner>, options: &LockOptions) -> Self {
-        let token = inner.state.next_token(options.label.as_ref());
-        let (timeout, seed) = (inner.state.timeouts.response, inner.state.next_seed());
         let waiters = Mutex::new(WaiterGauge::new(options));
-        let ticket = inner.state.queue.join_lock(options);
-        let machine = Acquire::new(options, token, timeout, seed, inner.state.clock.now())
-            .with_fence_retention(inner.state.fence_retention)
-            .with_contention(Arc::clone(&inner.state.contention))
-            .with_ticket(ticket.as_ref().map(Ticket::view))
-            .with_server_queue(inner.listener.as_ref().map(|listener| listener.channel().clone()));
+        let machine = inner.state.begin_acquire(options);
         let (key, machine) = (options.key.clone(), Mutex::new(machine));
         let connection = inner.commands.dedicated().unwrap_or_else(|| Arc::clone(&inner.commands));
-        Self { inner, machine, ticket, waiters, connection, key, ttl: options.ttl }
+        Self { inner, machine, waiters, connection, key, ttl: options.ttl }
     }
 
     /// Waits for the lock, and returns its guard.
@@ -187,7 +177,8 @@ impl<'a> AcquireCall<'a> {
         })?;
         let outcome = driver::drive(&self.machine, self, None, &self.inner.state.clock);
         let grant = outcome.into_grant(options)?;
-        LockGuard::register(self.inner, options, grant, self.ticket.take())
+        let ticket = lock_ignoring_poison(&self.machine).take_ticket();
+        LockGuard::register(self.inner, options, grant, Some(ticket))
     }
 
     const fn machine(&self) -> &Mutex<Acquire> {
@@ -218,11 +209,7 @@ impl Transport<Channel> for AcquireCall<'_> {
     }
 
     fn listen(&self) -> EventListener {
-        self.ticket.as_ref().map_or_else(|| Event::new().listen(), Ticket::listen)
-    }
-
-    fn pending_event(&self) -> Option<proto::Event> {
-        self.ticket.as_ref().and_then(Ticket::take_event).map(Into::into)
+        lock_ignoring_poison(&self.machine).listen()
     }
 
     fn on_idle(&self) {

@@ -40,6 +40,15 @@ pub struct Semaphore {
 impl Semaphore {
     tairlock_core::__lock_options!();
 
+    /// Sets whether the caller accepts the number of permits that the semaphore has on the server. Defaults to `false`: another
+    /// number is [`Error::OtherKind`].
+    ///
+    /// Set it before a rolling deployment that changes the number. The caller's own number then counts only if the semaphore has
+    /// no holder, or after [`resize`](Self::resize).
+    pub fn adopt_permits(self, adopts_permits: bool) -> Self {
+        self.set(|options| Ok(LockOptions { adopts_permits, ..options }))
+    }
+
     /// Acquires a permit, and waits until one is free.
     ///
     /// # Errors

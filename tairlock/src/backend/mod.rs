@@ -24,7 +24,7 @@ use tairlock_core::{
     op::{Op, PubSubChannel, Response},
     proto::{Address, OnInvalidation},
     time,
-    wait_queue::QueueSupport,
+    keys::QueueSupport,
 };
 
 use crate::{BackendError, BackendErrorKind, Confirm, Key, runtime::BoxFuture};

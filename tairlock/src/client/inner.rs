@@ -6,7 +6,7 @@ use tairlock_core::{
     client::{config::ClientOptions, state::ClientState},
     doctor::Examination,
     options::WaitMode,
-    wait_queue::QueueSupport,
+    keys::QueueSupport,
 };
 
 use crate::{
@@ -27,17 +27,14 @@ impl Inner {
     pub(super) fn new(backend: Arc<dyn Backend>, options: ClientOptions) -> Self {
         let (wait_mode, seed, clock) = (options.wait_mode, options.seed(), options.clock.clone());
         let state = ClientState::new(options, seed);
-        state.queue.set_support(backend.queue_support());
+        state.keys.set_support(backend.queue_support());
         let listener = (wait_mode == WaitMode::Push).then(|| {
-            let (queue, timeout) = (Arc::clone(&state.queue), state.timeouts.response);
-            Listener::new(Arc::clone(&backend), queue, timeout, clock.clone())
+            Listener::new(Arc::clone(&backend), Arc::clone(&state.keys), clock.clone())
         });
         let lease_worker = LeaseWorker::new(
             Arc::clone(&backend),
             listener.clone(),
-            state.timeouts.response,
-            state.fence_retention,
-            clock,
+            &state,
         );
         Self { backend, lease_worker, listener, state }
     }

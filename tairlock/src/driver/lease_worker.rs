@@ -17,7 +17,7 @@ use futures_util::{
     future::{Either, select},
 };
 use tairlock_core::{
-    FenceRetention,
+    client::state::ClientState,
     client::invalidations::no_listener,
     lease::expiry::Timers,
     op::{Op, Response},
@@ -60,21 +60,20 @@ impl LeaseWorker {
     pub(crate) fn new(
         backend: Arc<dyn Backend>,
         listener: Option<Arc<Listener>>,
-        response_timeout: Duration,
-        fence_retention: FenceRetention,
-        clock: Clock,
+        state: &ClientState,
     ) -> Arc<Self> {
         describe();
+        let clock = state.clock.clone();
         let nodes = Arc::clone(&backend);
         let sleep_until = |at| Some(Runtime::current()?.sleep_until(at));
         let timers = Timers { sleep_until, clock: clock.clone() };
         let watched = listener.as_ref().map(|listener| Arc::clone(listener.watched_keys()));
-        let wake = watched.as_ref().map_or_else(Arc::default, |watched| Arc::clone(watched.wake()));
-        let manager = LeaseManager::new(response_timeout)
-            .with_fence_retention(fence_retention)
+        let wake = Arc::clone(state.keys.wake_worker());
+        let manager = LeaseManager::new(state.timeouts.response)
+            .with_fence_retention(state.fence_retention)
             .with_nodes(move |key| nodes.node_of(key))
             .with_timers(timers)
-            .with_server_queue(backend.queue_support())
+            .with_keys(Arc::clone(&state.keys))
             .with_watches(watched);
         Arc::new(Self {
             manager: Mutex::new(manager),
@@ -88,8 +87,18 @@ impl LeaseWorker {
     }
 
     /// Starts the background thread, unless it runs. Without it, no lease is renewed.
-    pub(crate) fn ensure_running(&self) -> Result<(), BackendError> {
-        ensure_background()
+    pub(crate) fn ensure_running(self: &Arc<Self>) -> Result<(), BackendError> {
+        ensure_background()?;
+        // It also releases the lock of a caller whose future is polled once, and never again.
+        if !self.is_running.load(Ordering::Relaxed) && !self.is_running.swap(true, Ordering::Relaxed) {
+            self.start();
+        }
+        Ok(())
+    }
+
+    fn start(self: &Arc<Self>) {
+        let worker = Arc::clone(self);
+        spawn_tracked(&self.clock, async move { worker.run().await });
     }
 
     /// Applies `change` to the manager, and starts or wakes the task if the manager now has something to do earlier.
@@ -104,8 +113,7 @@ impl LeaseWorker {
         let notices = manager.take_notices();
         drop(manager);
         if start {
-            let worker = Arc::clone(self);
-            spawn_tracked(&self.clock, async move { worker.run().await });
+            self.start();
         } else if needs_wakeup {
             self.wake.notify(1);
         }

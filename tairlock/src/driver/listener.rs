@@ -4,18 +4,17 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use tairlock_core::{
-    client::invalidations::{HAND_OVER_CHECK, Invalidations},
-    op::{Op, PubSubChannel, Response},
+    client::invalidations::Invalidations,
+    op::{Op, Response},
     proto::{ListenerAccess, OnInvalidation, WatchedKeys},
     time::Clock,
-    wait_queue::WaitQueue,
+    keys::Keys,
 };
 
 use crate::{
     BackendError,
     backend::{Backend, SharedConnection},
     driver::tracked::spawn_tracked,
-    runtime::Runtime,
 };
 
 /// Wakes the waiters of a client, and its lease worker. It connects, on the background thread, when one of them first uses
@@ -23,24 +22,17 @@ use crate::{
 pub(crate) struct Listener {
     backend: Arc<dyn Backend>,
     invalidations: Invalidations<SharedConnection>,
-    response_timeout: Duration,
     clock: Clock,
 }
 
 impl Listener {
     pub(crate) fn new(
         backend: Arc<dyn Backend>,
-        queue: Arc<WaitQueue>,
-        response_timeout: Duration,
+        keys: Arc<Keys>,
         clock: Clock,
     ) -> Arc<Self> {
-        let invalidations = Invalidations::new(queue).with_hand_over_checks();
-        Arc::new(Self { backend, invalidations, response_timeout, clock })
-    }
-
-    /// Returns the channel on which the client receives the messages of the server's queues.
-    pub(crate) const fn channel(&self) -> &PubSubChannel {
-        self.invalidations.channel()
+        let invalidations = Invalidations::new(keys);
+        Arc::new(Self { backend, invalidations, clock })
     }
 
     /// Returns the keys whose changes wake the lease worker.
@@ -74,44 +66,12 @@ impl Listener {
             if let Some(listener) = listener.upgrade() {
                 let now = listener.clock.now();
                 listener.invalidations.on_invalidation(generation, invalidation, now);
-                listener.decline();
-                listener.watch_hand_overs();
             }
         });
-        match self.backend.subscribe(self.channel().clone(), on_invalidation).await {
+        match self.backend.subscribe(self.invalidations.channel().clone(), on_invalidation).await {
             Ok(connection) => self.invalidations.on_connected(generation, connection),
             Err(error) => self.invalidations.on_connect_failed(generation, error, self.clock.now()),
         }
-    }
-
-    /// Passes on the locks that were handed over to waiters which have left.
-    fn decline(self: &Arc<Self>) {
-        for op in self.invalidations.take_declined() {
-            let listener = Arc::clone(self);
-            spawn_tracked(&self.clock, async move {
-                // If it fails, the lock expires.
-                _ = listener.send(&op, listener.response_timeout).await;
-            });
-        }
-    }
-
-    /// Passes on the locks that were handed over to waiters whose futures are not polled.
-    fn watch_hand_overs(self: &Arc<Self>) {
-        if !self.invalidations.starts_watch() {
-            return;
-        }
-        let listener = Arc::clone(self);
-        spawn_tracked(&self.clock, async move {
-            while let Some(runtime) = Runtime::current() {
-                let check_at = listener.clock.now() + HAND_OVER_CHECK;
-                runtime.sleep_until_on(&listener.clock, check_at).await;
-                let is_watched = listener.invalidations.check_hand_overs();
-                listener.decline();
-                if !is_watched {
-                    return;
-                }
-            }
-        });
     }
 
     /// Closes the connection, for good.

@@ -19,7 +19,7 @@ use tairlock_core::{
     op::{Op, Response},
     proto::{self, Channel, LeaderWatch, StateMachine},
     sync::lock_ignoring_poison,
-    wait_queue::KeyObserver,
+    keys::KeyObserver,
 };
 
 use super::Election;
@@ -69,7 +69,7 @@ impl Election {
         if inner.state.is_closed() {
             return Err(Error::Closed);
         }
-        let observer = Arc::new(inner.state.queue.observe(key.clone()));
+        let observer = Arc::new(KeyObserver::new(&inner.state.keys, key.clone()));
         let machine = LeaderWatch::new(Arc::clone(&observer), inner.state.timeouts.response);
         let call = ObserveCall { inner: Arc::clone(inner), observer, machine: Mutex::new(machine) };
         let changes = unfold(Some(call), |call| async move { call?.next().await }).fuse();

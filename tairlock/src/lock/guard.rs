@@ -8,7 +8,7 @@ use tairlock_core::{
     options::LockOptions,
     proto::{Grant, LeaseHandle, Release, ReleaseBatch, ReleaseReply, StateMachine},
     telemetry::LeaseTelemetry,
-    wait_queue::Ticket,
+    keys::Ticket,
 };
 
 use crate::{
@@ -249,7 +249,6 @@ impl LockGuard {
 
     fn start_release(&self) -> Release {
         let now = self.client.state.clock.now();
-        self.client.state.contention.record_release(self.lease.key(), now);
         let worker = &self.client.lease_worker;
         worker.with_manager(|manager| manager.start_release(&self.lease, self.handle, now))
     }
@@ -283,7 +282,6 @@ impl Drop for LockGuard {
         // After a fork, the other process holds the lock.
         if !self.released && !self.client.state.is_forked() {
             let (lease, handle, now) = (&self.lease, self.handle, self.client.state.clock.now());
-            self.client.state.contention.record_release(lease.key(), now);
             let release = |manager: &mut tairlock_core::proto::LeaseManager<_>| {
                 manager.release_in_background(lease, handle, now);
             };

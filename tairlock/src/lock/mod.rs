@@ -18,11 +18,10 @@ use tairlock_core::{
     macro_support::reentrancy::find_reentrant,
     op::{Op, Response},
     options::LockOptions,
-    proto::{self, Acquire, Channel, OrphanedToken},
+    proto::{Acquire, Channel, OrphanedToken},
     sync::lock_ignoring_poison,
     telemetry::{AcquireTelemetry, WaiterGauge, log_outage, record_rejected},
     token::permits::Permits,
-    wait_queue::Ticket,
 };
 
 use self::guard::LockGuard;
@@ -168,8 +167,6 @@ struct AcquireCall<'a> {
     inner: &'a Arc<Inner>,
     /// On the heap, because futures are moved, and the machine is most of an acquire's.
     machine: Box<Mutex<Acquire>>,
-    /// The place in the local queue; `None` if the call does not wait.
-    ticket: Option<Ticket>,
     waiters: Mutex<WaiterGauge>,
     connections: Mutex<UsedConnections>,
     key: Key,
@@ -186,18 +183,11 @@ struct UsedConnections {
 
 impl<'a> AcquireCall<'a> {
     fn new(inner: &'a Arc<Inner>, options: &LockOptions) -> Self {
-        let token = inner.state.next_token(options.label.as_ref());
-        let (timeout, seed) = (inner.state.timeouts.response, inner.state.next_seed());
         let waiters = Mutex::new(WaiterGauge::new(options));
-        let ticket = inner.state.queue.join_lock(options);
-        let machine = Acquire::new(options, token, timeout, seed, inner.state.clock.now())
-            .with_fence_retention(inner.state.fence_retention)
-            .with_contention(Arc::clone(&inner.state.contention))
-            .with_ticket(ticket.as_ref().map(Ticket::view))
-            .with_server_queue(inner.listener.as_ref().map(|listener| listener.channel().clone()));
+        let machine = inner.state.begin_acquire(options);
         let (key, machine) = (options.key.clone(), Box::new(Mutex::new(machine)));
         let connections = Mutex::default();
-        Self { inner, machine, ticket, waiters, connections, key, ttl: options.ttl }
+        Self { inner, machine, waiters, connections, key, ttl: options.ttl }
     }
 
     /// Waits for the lock, and returns its guard.
@@ -213,7 +203,8 @@ impl<'a> AcquireCall<'a> {
         let clock = &self.inner.state.clock;
         let outcome = driver::drive(&self.machine, self, None, (runtime, clock)).await;
         let grant = outcome.into_grant(options)?;
-        LockGuard::register(self.inner, options, grant, self.ticket.take())
+        let ticket = lock_ignoring_poison(&self.machine).take_ticket();
+        LockGuard::register(self.inner, options, grant, Some(ticket))
     }
 
     fn machine(&self) -> &Mutex<Acquire> {
@@ -287,11 +278,7 @@ impl Transport<Channel> for AcquireCall<'_> {
     }
 
     fn listen(&self) -> Option<EventListener> {
-        self.ticket.as_ref().map(Ticket::listen)
-    }
-
-    fn pending_event(&self) -> Option<proto::Event> {
-        self.ticket.as_ref().and_then(Ticket::take_event).map(Into::into)
+        Some(lock_ignoring_poison(&self.machine).listen())
     }
 
     fn on_idle(&self) {

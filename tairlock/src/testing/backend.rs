@@ -9,7 +9,7 @@ use tairlock_core::{
     proto::OnInvalidation,
     testing::{Delivery, TestServer},
     time::virtual_clock::VirtualClock,
-    wait_queue::QueueSupport,
+    keys::QueueSupport,
 };
 
 use crate::{

@@ -321,6 +321,5 @@ impl TestStore {
 
 /// Returns whether a call of this client waits for `key`.
 fn has_waiter(client: &Inner, key: &Key) -> bool {
-    let holders = client.lease_worker.with_manager(|manager| manager.holders_in_queue(key));
-    client.state.queue.len(key) > holders
+    client.state.keys.waiting(key) > 0
 }

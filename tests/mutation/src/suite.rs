@@ -60,7 +60,7 @@ static SUITES: &[Suite] = &[
         prefixes: &["every_guarantee", "quorum::every_guarantee"],
         environment: &[("TAIRLOCK_SEEDS", "24")],
         harmless: Some("much never happened"),
-        folders: &["proto/", "wait_queue/", "lease/"],
+        folders: &["proto/", "keys/", "lease/"],
         ..all(Level::Memory, "sim")
     },
     Suite {

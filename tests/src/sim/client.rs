@@ -16,7 +16,7 @@ use tairlock_core::{
     options::LockOptions,
     proto::{Acquire, ContentionTracker, LeaseHandle, LeaseManager},
     time::Timestamp,
-    wait_queue::{QueueSupport, Ticket, WaitQueue},
+    keys::{QueueSupport, Ticket, WaitQueue},
 };
 
 use super::{

@@ -8,7 +8,7 @@ use tairlock_core::{
     op::{Op, QueueEntry, Response},
     proto::{Channel, Event, LeaderWatch, StateMachine, Step},
     time::Timestamp,
-    wait_queue::KeyObserver,
+    keys::KeyObserver,
 };
 
 use super::{

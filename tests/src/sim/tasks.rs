@@ -9,7 +9,7 @@ use tairlock_core::{
     options::LockOptions,
     proto::{Acquire, AcquireOutcome, Channel, Event, Grant, RequestId, StateMachine, Step},
     time::Timestamp,
-    wait_queue::{Notification, Ticket},
+    keys::{Notification, Ticket},
 };
 
 use super::{

@@ -8,7 +8,7 @@ use tairlock_core::{
     options::{HoldLimits, LockOptions},
     proto::{Grant, GrantFacts, LeaseHandle},
     time::Timestamp,
-    wait_queue::Ticket,
+    keys::Ticket,
 };
 
 use super::{

@@ -1,39 +1,42 @@
--- The usual cases come first, before any function is defined.
-local call, pcall = redis.call, redis.pcall
-local lock, queue, waiters, last_fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
-local own, rest, kind = ARGV[1], ARGV[2] or '0', ARGV[3]
-local enters, now, channel_at = false, nil, 98
+-- Removes a token from a plain lock and from its queue, and offers the free lock to the first waiter. `rest` is the rest of
+-- `min_hold`, or '0'.
+local RELEASED, RETAINED, RELEASED_WITH_GAP, HELD_BY_OTHER, MISSING = 1, 3, 4, 0, -1
+-- The time for which the lock goes from waiter to waiter. Then it is free for a round trip, for programs that poll the key.
+local MAX_RUN = 100000
 
-local held = call('GET', lock)
-if held == own and rest == '0' then
-  local token = pcall('ZRANGE', queue, '0', '0')[1]
-  if not token then
-    call('DEL', lock)
-    pcall('HDEL', waiters, 'since')
-    return 1
+-- Ends the holder's lease. The field `since` of the waiters is the first hand-over since the last gap.
+local function release(lock)
+  local since = tonumber(redis.pcall('HMGET', KEYS[3], 'since')[1])
+  local has_gap = since and math.abs(lock.now - since) >= MAX_RUN
+  lock.held = false
+  if not has_gap then hand_over(lock) end
+  if not lock.held then
+    redis.call('DEL', KEYS[1])
+    if since then redis.call('HDEL', KEYS[3], 'since') end
+  elseif not since then
+    redis.call('HSET', KEYS[3], 'since', to_text(lock.now))
+    if redis.call('PTTL', KEYS[3]) < 0 then redis.call('PEXPIRE', KEYS[3], MAX_OFFER) end
   end
-  local time = call('TIME')
-  now = time[1] * 1000000 + time[2]
-  local values = pcall('HMGET', waiters, token, 'since')
-  local record, since = values[1], tonumber(values[2])
-  if record and token ~= own and (not since or math.abs(now - since) < 100000) then
-    local refreshed, lifetime, id, command, ttl, kept, at, channel =
-      string.match(record, '^(%d+) (%d+) (%x+) +(%u+) 0*([1-9]%d*) 0*(%d+) ()(.*)')
-    if at == channel_at and now - refreshed <= tonumber(lifetime) and kept == '0' then
-      -- In the order of `hand_over`.
-      call('ZREM', queue, token, own)
-      if not since then call('HSET', waiters, 'since', string.format('%d', now)) end
-      call('HDEL', waiters, token, own)
-      local received = pcall(command, channel, 'granted 0 ' .. id .. ' ' .. lock)
-      if type(received) == 'number' and received > 0 then
-        call('SET', lock, token, 'PX', ttl)
-        return 2
-      elseif type(received) == 'table' then
-        -- This user may not publish. Further waiters keep their places.
-        call('DEL', lock)
-        call('HDEL', waiters, 'since')
-        return 1
-      end
-    end
-  end
+  return has_gap and RELEASED_WITH_GAP or RELEASED
 end
+
+local function main(token, rest)
+  local lock = string_lock()
+  local was_first = lock.held ~= token and redis.pcall('ZRANK', KEYS[2], token) == 0
+  unqueue(token)
+  if lock.held == token and rest == '0' then return release(lock) end
+  if lock.held == token then
+    redis.call('PEXPIRE', KEYS[1], rest)
+    notify_first(lock)
+    return RETAINED
+  end
+  if not lock.held then
+    hand_over(lock)
+    return MISSING
+  end
+  -- The next waiter must now watch the key.
+  if was_first then notify_first(lock) end
+  return HELD_BY_OTHER
+end
+
+return main(ARGV[1], ARGV[2])

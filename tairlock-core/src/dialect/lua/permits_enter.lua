@@ -1,35 +1,33 @@
--- The usual cases come first, before any function is defined.
-local call, pcall = redis.call, redis.pcall
-local lock, queue, waiters, last_fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
-local own, ttl, kept, mode, kind, capacity, count, lifetime, record = unpack(ARGV)
-local enters, now, channel_at = true, nil, 109
+-- Claims permits, acquires them, or waits for them in the queue. With `adopts`, the caller accepts the number of permits that
+-- the lock has.
 
-local values = pcall('HMGET', lock, 'state', own)
--- If all permits are in use: the server's time, and the milliseconds until a lease may end.
-local is_unused, full_at, full_for
-if mode ~= 'refresh' and not values.err and not values[2] then
-  local time = call('TIME')
-  local started = time[1] * 1000000 + time[2]
-  local used, next_end, is_current = 0, math.huge, true
-  if values[1] then
-    local kind_held, capacity_held
-    kind_held, capacity_held, used, next_end = string.match(values[1], '^(%a+) (%d+) (%d+) (%d+)$')
-    used, next_end = tonumber(used), tonumber(next_end)
-    -- Leases may have ended, or the number of permits has changed.
-    is_current = kind_held == kind and capacity_held == capacity and started < next_end
-  end
-  local free = is_current and capacity - used
-  if free and free <= 0 then
-    if mode == 'try' then return {'busy'} end
-    full_at, full_for = time, math.ceil((next_end - started) / 1000)
-  elseif free and free >= tonumber(count) and kept == '0' then
-    is_unused = call('EXISTS', queue, values[1] and queue or lock) == 0
-    if is_unused then
-      local ends = started + ttl * 1000
-      call('HSET', lock, 'state', string.format('%s %s %d %d', kind, capacity, used + count, math.min(ends, next_end)),
-        own, string.format('%s %d', count, ends))
-      if used == 0 or call('PTTL', lock) < tonumber(ttl) then call('PEXPIRE', lock, ttl) end
-      return 1
-    end
-  end
+-- A late claim may follow an extension or a downgrade, so it neither shortens the lease nor raises its permits. A writer
+-- becomes a reader by claiming one permit.
+local function prolong(lock, caller)
+  local own = lock.own
+  remove_own(lock, caller.token)
+  store_lease(lock, caller.token, math.min(caller.count, own.count), math.max(own.ends, lock.now + caller.ttl * 1000))
 end
+
+-- Nobody is told when the waiter that blocks the others has died, so they ask when its entry ends.
+local function time_left(lock, blocked)
+  if lock.used == 0 then return 0 end
+  return math.max(math.ceil((math.min(lock.next_end, blocked and blocked.expires or math.huge) - lock.now) / 1000), 0)
+end
+
+local function main(caller, kind, capacity, adopts)
+  local lock, refusal = permits_lock(caller.token)
+  if not lock then return refusal end
+  -- A holder keeps its permits when their number changes.
+  if lock.own then
+    local reply = claim(lock, caller, caller.mode ~= 'try' and prolong)
+    if caller.mode ~= 'try' and caller.count < lock.own.count then hand_over(lock) end
+    return reply
+  end
+  if not lock.kind then lock.kind, lock.capacity = kind, capacity end
+  local has_other_number = lock.capacity ~= capacity and not adopts or lock.capacity < caller.count
+  if lock.kind ~= kind or has_other_number then return {'kind', lock.kind .. ' ' .. to_text(lock.capacity)} end
+  return enter(lock, caller, time_left)
+end
+
+return main(parse_caller(ARGV), ARGV[9], tonumber(ARGV[10]), ARGV[11] == '1')

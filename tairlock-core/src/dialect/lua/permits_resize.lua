@@ -1,19 +1,15 @@
-local state = pcall('HGET', lock, 'state')
-if type(state) == 'table' then
-  if string.find(state.err, 'WRONGTYPE', 1, true) then return {'kind', call('TYPE', lock).ok} end
-  return state
+-- Changes the number of permits of a semaphore that is in use.
+local function main(capacity)
+  local lock, refusal = permits_lock('')
+  if not lock then return refusal end
+  if not lock.kind then return {'gone'} end
+  if lock.kind ~= 'semaphore' then return {'kind', state_text(lock)} end
+  lock.capacity = capacity
+  -- A full server refuses a script whose first write needs memory.
+  redis.call('HDEL', KEYS[1], '-')
+  save(lock)
+  hand_over(lock)
+  return {'resized'}
 end
-if not state then
-  if call('EXISTS', lock) == 1 then return {'kind', 'hash'} end
-  return {'gone'}
-end
-if string.match(state, '^%a+') ~= kind then return {'kind', state} end
-read_clock()
-if load(state) then return unreadable end
-if used == 0 then return {'gone'} end
-capacity = rest
--- A full server refuses a script whose first write needs memory.
-call('HDEL', lock, '-')
-hand_over()
-save()
-return {'resized'}
+
+return main(tonumber(ARGV[1]))

@@ -1,94 +1,185 @@
--- The queue is a sorted set of tokens, by time of arrival. The waiters are a hash of their records, by token. The fields of
--- a record have a fixed width, because thousands may have to be skipped: the time of its refresh (1), its lifetime (18), the
--- waiter's ID (26), the command that publishes to its channel (67), the TTL (76), the retention of a fence or 0 (87), and the
--- channel (`channel_at`). A lock with permits has their number ahead of the channel (98). The hash's field `since` is the first
--- hand-over since the lock was free for everybody. These times are in microseconds. `pcall` is for keys that another program
--- uses. With `enters`, the caller `own` is a live waiter, which needs no message.
-local function is_readable(record)
-  local lifetime_at, id_at, command_at, kept_at, rest_at =
-    string.match(record, '^%d+ ()%d+ ()%x+ ()[ S]PUBLISH 0*[1-9]%d* ()%d+ ()')
-  return lifetime_at == 18 and id_at == 26 and command_at == 67 and kept_at == 87 and rest_at == 98
-    and (channel_at == 98 or string.match(record, '^%d+ ()', 98) == channel_at)
+-- The queue of a lock, for every kind of lock. KEYS are the lock, its queue, its waiters and its last fence.
+--
+-- The queue is a sorted set of tokens, by time of arrival. The waiters are a hash of their records, by token. The server's
+-- times are in microseconds, and TTLs in milliseconds.
+--
+-- A `lock` is a table with the server's time `now`, the flag `has_permits`, and these functions:
+--   is_full(lock)         whether no waiter can fit
+--   fits(lock, waiter)    whether the waiter can hold the lock beside its holders
+--   grant(lock, waiter)   stores the waiter's token for `waiter.ttl`
+-- `send_hint` comes from another library. It returns false if nobody listens, and nil if it cannot send.
+
+-- The channel of a waiter that has no subscription, and polls.
+local NO_HINTS = 'tairlock:client:none'
+-- No offer is longer. A record with a longer time is that of a client which takes the message for its grant.
+local MAX_OFFER = 1000
+-- The number of waiters that one script removes or serves at most. The next script goes on.
+local MAX_STEPS = 1000
+-- The bytes at which the channel begins in a record, whose fields have fixed widths.
+local CHANNEL_AT, CHANNEL_OF_PERMITS_AT = 98, 109
+
+local function server_time()
+  local time = redis.call('TIME')
+  return time[1] * 1000000 + time[2]
 end
 
--- A waiter whose record has another layout counts as dead. It only loses its place, while an error would abort the release.
-local function is_in_time(record)
-  return record and is_readable(record) and now - string.sub(record, 1, 16) <= tonumber(string.sub(record, 18, 24))
+local function to_text(number)
+  return string.format('%d', number)
 end
 
-local function remove(token)
-  if pcall('ZREM', queue, token) == 1 then call('HDEL', waiters, token) end
+local function is_wrong_type(reply)
+  return string.find(reply.err, 'WRONGTYPE', 1, true)
 end
 
--- Returns the number of subscribers after each channel, or an error.
-local function count_subscribers(records)
-  local channels, is_sharded = {}, false
-  for i = 1, #records do
-    local record = records[i]
-    channels[i] = record and string.sub(record, channel_at) or ''
-    is_sharded = is_sharded or record and string.sub(record, 66, 75) == ' SPUBLISH '
+-- Returns the caller of `enter` from the script's arguments.
+local function parse_caller(args)
+  return {
+    token = args[1], ttl = args[2], kept = args[3], count = tonumber(args[4]), mode = args[5],
+    arrival = tonumber(args[6]), lifetime = tonumber(args[7]), record = args[8],
+  }
+end
+
+-- Returns the waiter with this record; nil if it has not refreshed the record in time, or if the record has another layout.
+-- Such a waiter only loses its entry, while an error would abort the release.
+local function parse_record(lock, token, record)
+  local refreshed, lifetime, id, command, ttl, kept, at =
+    string.match(record or '', '^(%d+) (%d+) (%x+) +(%u+) 0*([1-9]%d*) 0*(%d+) ()')
+  if at ~= CHANNEL_AT or lock.now - refreshed > tonumber(lifetime) then return end
+  local count, behind_count = string.match(record, '^(%d+) ()', at)
+  if behind_count ~= (lock.has_permits and CHANNEL_OF_PERMITS_AT or nil) then return end
+  local channel = string.sub(record, behind_count or at)
+  return {token = token, id = id, command = command, channel = channel, ttl = ttl, kept = kept, count = tonumber(count),
+    expires = refreshed + lifetime}
+end
+
+-- Removes a token that may be in the queue. Another program may have values of its own at these keys.
+local function unqueue(token)
+  if redis.pcall('ZREM', KEYS[2], token) == 1 then redis.pcall('HDEL', KEYS[3], token) end
+end
+
+-- Removes a token that is in the queue. A server that refuses writes ends the script here, before any message. A full one
+-- accepts all writes of a script that began with a removal.
+local function remove_waiter(token)
+  redis.call('ZREM', KEYS[2], token)
+  redis.pcall('HDEL', KEYS[3], token)
+end
+
+-- Returns the first live waiter, and removes those ahead of it. The caller is alive, whatever its record says.
+-- Returns false if nobody waits, and nil if there were too many to remove.
+local function first_waiter(lock, caller)
+  for _ = 1, MAX_STEPS do
+    local token = redis.pcall('ZRANGE', KEYS[2], '0', '0')[1]
+    if not token then return false end
+    if caller and token == caller.token then return caller end
+    local record = redis.pcall('HMGET', KEYS[3], token)[1]
+    local waiter = parse_record(lock, token, record)
+    if waiter then return waiter end
+    remove_waiter(token)
   end
-  return pcall('PUBSUB', is_sharded and 'SHARDNUMSUB' or 'NUMSUB', unpack(channels))
 end
 
--- Removes the dead waiters ahead of the first live one.
-local function remove_dead()
-  -- No lifetime is longer than 3 s.
-  local oldest = string.format('%d', now - 3000000)
-  local batch = 10
-  while true do
-    local tokens = call('ZRANGE', queue, 0, batch - 1)
-    if #tokens == 0 then return end
-    local records = pcall('HMGET', waiters, unpack(tokens))
-    local counts
-    local dead = 0
-    while dead < #tokens do
-      if enters and tokens[dead + 1] == own then break end
-      local record = records[dead + 1]
-      if record and record >= oldest then
-        counts = counts or count_subscribers(records)
-        if counts[dead * 2 + 2] ~= 0 and is_in_time(record) then break end
-      end
-      dead = dead + 1
+-- Returns the waiter's fence, the record to store for it, and the reply if it wants a fence and none can be issued.
+local function fence_for(waiter, already_held)
+  if waiter.kept == '0' then return end
+  return next_fence(redis.pcall('GET', KEYS[4]), waiter.token, already_held)
+end
+
+local function store_fence(waiter, record)
+  if record then redis.call('SET', KEYS[4], record, 'PX', waiter.kept) end
+end
+
+-- Grants the lock to the caller, and returns the reply. The TTL is that of its arguments: its record has the offer time, and
+-- a lease that counted on the whole TTL would outlast the key.
+local function admit(lock, caller)
+  local fence, record, refusal = fence_for(caller, false)
+  if refusal then return refusal end
+  store_fence(caller, record)
+  lock.grant(lock, caller)
+  return {'granted', fence}
+end
+
+-- Gives the whole TTL to a caller whose token is stored already, by `prolong(lock, caller)`. Returns the reply.
+local function claim(lock, caller, prolong)
+  local fence, record, refusal = fence_for(caller, true)
+  if refusal then return refusal end
+  if prolong then prolong(lock, caller) end
+  store_fence(caller, record)
+  return {'ours', fence}
+end
+
+-- Stores the waiter's token for its offer time. Returns false if the waiter needs a message that cannot be sent.
+local function offer(lock, waiter)
+  remove_waiter(waiter.token)
+  -- If no fence can be issued, the claim fails with the reason.
+  local fence, record = fence_for(waiter, false)
+  store_fence(waiter, record)
+  local is_received = waiter.channel == NO_HINTS or send_hint(waiter, 'granted ' .. (fence or '0'))
+  if is_received == nil and tonumber(waiter.ttl) > MAX_OFFER then return false end
+  if is_received ~= false then lock.grant(lock, waiter) end
+  return true
+end
+
+-- Serves the waiters in their order, for as long as they fit. Returns the reply to the caller if it was among them, and the
+-- waiter that does not fit.
+local function hand_over(lock, caller)
+  local reply
+  for _ = 1, MAX_STEPS do
+    local waiter = not lock.is_full(lock) and first_waiter(lock, caller)
+    if not waiter then break end
+    if not lock.fits(lock, waiter) then return reply, waiter end
+    if waiter == caller then
+      remove_waiter(caller.token)
+      reply = admit(lock, caller)
+    elseif not offer(lock, waiter) then
+      break
     end
-    if dead > 0 then
-      call('ZREMRANGEBYRANK', queue, 0, dead - 1)
-      pcall('HDEL', waiters, unpack(tokens, 1, dead))
-    end
-    if dead < #tokens then return end
-    batch = math.min(batch * 10, 1000)
+  end
+  return reply
+end
+
+-- Tells the first waiter to enter again.
+local function notify_first(lock)
+  for _ = 1, MAX_STEPS do
+    local waiter = first_waiter(lock)
+    if not waiter or waiter.channel == NO_HINTS or send_hint(waiter, 'enter') ~= false then return end
+    remove_waiter(waiter.token)
   end
 end
 
--- Returns the first waiter that has refreshed its entry in time, its record, and the field `since`. Removes those ahead.
-local function first_alive()
-  while true do
-    local token = pcall('ZRANGE', queue, '0', '0')[1]
-    if not token then return end
-    if not now then
-      local time = call('TIME')
-      now = time[1] * 1000000 + time[2]
-    end
-    local values = pcall('HMGET', waiters, token, 'since')
-    if enters and token == own or is_in_time(values[1]) then return token, values[1], tonumber(values[2]) end
-    remove_dead()
+-- Stores the caller's record, and adds it to the queue unless it has a `rank` there. Returns a reply if that fails.
+local function enroll(lock, caller, rank)
+  local now = to_text(lock.now)
+  local arrival = caller.arrival > 0 and caller.arrival < lock.now and to_text(caller.arrival) or now
+  local added = rank or redis.pcall('ZADD', KEYS[2], 'NX', arrival, caller.token)
+  if type(added) == 'table' then return is_wrong_type(added) and {'queue'} or added end
+  local stored = redis.pcall('HSET', KEYS[3], caller.token, now .. caller.record)
+  if type(stored) == 'table' then
+    if not rank and added == 1 then redis.call('ZREM', KEYS[2], caller.token) end
+    return is_wrong_type(stored) and {'waiters'} or stored
+  end
+  if redis.call('PTTL', KEYS[2]) < caller.lifetime then
+    redis.call('PEXPIRE', KEYS[2], caller.lifetime * 2)
+    redis.call('PEXPIRE', KEYS[3], caller.lifetime * 2)
   end
 end
 
--- Returns false if nobody received the message, and nil if this user may not send it.
-local function publish(record, text)
-  local id, command = string.match(record, '(%x+) +(%u+)', 26)
-  local received = pcall(command, string.sub(record, channel_at), text .. ' ' .. id .. ' ' .. lock)
-  if type(received) == 'table' then return nil end
-  return received > 0
-end
-
--- Asks the first live waiter to enter again.
-local function notify_first()
-  local token, record = first_alive()
-  while token and publish(record, 'enter') == false do
-    remove(token)
-    remove_dead()
-    token, record = first_alive()
+-- Executes `enter` for a caller whose token is not stored: a holder in the queue would be offered the lock, and the offer
+-- time would cut its lease. `time_left(lock, blocked)` is the time until the lock may be free without a release.
+local function enter(lock, caller, time_left)
+  local rank
+  if caller.mode == 'refresh' then
+    -- A late refresh must not take the lock for a caller that has left.
+    rank = redis.pcall('ZRANK', KEYS[2], caller.token)
+    if not rank then return {'gone'} end
+  elseif lock.fits(lock, caller) and first_waiter(lock, caller) == false then
+    return admit(lock, caller)
+  elseif caller.mode == 'try' then
+    return {'busy'}
   end
+  local refusal = enroll(lock, caller, rank)
+  if refusal then return refusal end
+  local reply, blocked = hand_over(lock, caller)
+  if reply then return reply end
+  rank = redis.call('ZRANK', KEYS[2], caller.token)
+  return {'queued', rank, time_left(lock, blocked), lock.now}
 end

@@ -21,7 +21,7 @@ impl Store {
         let held = holders.and_then(|holders| holders.leases.get(token)).copied();
         let Some((count, _)) = held else { return Ok(Response::KeyMissing) };
         self.writable()?;
-        self.put_permits(key, kind, (token, count), *ttl, now);
+        self.put_permits(key, kind, (token, count), now + ttl.as_duration(), now);
         Ok(Response::Renewed)
     }
 
@@ -46,7 +46,7 @@ impl Store {
             return Ok(Response::KeyMissing);
         };
         self.writable()?;
-        self.put_permits(key, kind, (token, count), ttl, now);
+        self.put_permits(key, kind, (token, count), now + ttl.as_duration(), now);
         self.keep_extension(key, token, end, now);
         if held != *token
             && let Some(holders) = self.holders(key, now)
@@ -59,7 +59,7 @@ impl Store {
     /// Lets a lease that was stored anew last `until` its former end, because the holder may have extended it.
     ///
     /// The key has lasted that long since the extension. Like the scripts, this restores no TTL that another program has cut.
-    pub(super) fn keep_extension(
+    fn keep_extension(
         &mut self,
         key: &Key,
         token: &Token,

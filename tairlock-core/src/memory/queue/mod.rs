@@ -1,112 +1,92 @@
-//! The queues of the in-memory store: the effect of *enter* and *leave*.
+//! The queues of the in-memory store: the effect of *enter* and *leave*, for every kind of lock.
 
 #[cfg(test)]
 mod tests;
+mod waiters;
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
-use foldhash::HashMap;
+pub(super) use waiters::Waiters;
 
-use super::{Entry, Health, Store, Value, granted, out_of_memory};
+use super::{Entry, Health, Store, Value, granted, micros, out_of_memory};
 use crate::{
-    BackendError, Key, Token, Ttl,
+    BackendError, Key, LockKind, Token, Ttl,
     key::slot::queue_key,
-    op::{
-        MAX_HANDOVER_RUN, QueueEntry, QueueEvent, QueueMessage, Response, WaiterId, entry_lifetime,
-        invalid_queue,
-    },
+    op::{EnterMode, QueueEntry, QueueMessage, Response, WaiterId, invalid_queue},
     time::Timestamp,
 };
 
-/// The waiters of one lock, in order of arrival.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Waiters {
-    by_place: BTreeMap<u64, (QueueEntry, Timestamp)>,
-    places: HashMap<Token, u64>,
-    /// The first hand-over since the lock was free for everybody.
-    handed_over_since: Option<Timestamp>,
-}
-
-impl Waiters {
-    /// Adds the entry at the end, or refreshes it. The server skips it after `alive_until`.
-    fn enter(&mut self, entry: &QueueEntry, alive_until: Timestamp) {
-        let next = self.by_place.last_key_value().map_or(1, |(last, _)| last + 1);
-        let place = *self.places.entry(entry.token.clone()).or_insert(next);
-        self.by_place.insert(place, (entry.clone(), alive_until));
-    }
-
-    /// Removes the entry of `token`. Returns whether it was the first.
-    fn remove(&mut self, token: &Token) -> bool {
-        let Some(place) = self.places.remove(token) else { return false };
-        let is_first = self.by_place.first_key_value().is_some_and(|(first, _)| *first == place);
-        self.by_place.remove(&place);
-        is_first
-    }
-
-    /// Returns the first waiter that has refreshed its entry in time. Removes those ahead of it.
-    pub(super) fn first_alive(&mut self, now: Timestamp) -> Option<QueueEntry> {
-        while let Some((_, (entry, alive_until))) = self.by_place.first_key_value() {
-            if now <= *alive_until {
-                return Some(entry.clone());
-            }
-            self.remove_first();
-        }
-        None
-    }
-
-    fn remove_first(&mut self) {
-        if let Some((_, (entry, _))) = self.by_place.pop_first() {
-            self.places.remove(&entry.token);
-        }
-    }
-
-    /// Returns the number of waiters.
-    pub(super) fn len(&self) -> u64 {
-        self.by_place.len() as u64
-    }
-
-    pub(super) fn position(&self, token: &Token) -> u64 {
-        let place = self.places.get(token).copied().unwrap_or_default();
-        self.by_place.range(..place).count() as u64
-    }
+/// The end of a hand-over.
+#[derive(Default)]
+pub(super) struct Served {
+    /// The reply to the caller, if it was among the waiters that fitted.
+    reply: Option<Result<Response, BackendError>>,
+    /// The end of the entry of the waiter that did not fit, unless that is the caller.
+    blocked_until: Option<Timestamp>,
 }
 
 impl Store {
-    /// Executes [`Op::Enter`](crate::op::Op::Enter) at `now`.
-    pub(super) fn enter(
+    /// Executes [`Op::Enter`](crate::op::Op::Enter) of a plain lock at `now`.
+    pub(super) fn enter_plain(
         &mut self,
         entry: &QueueEntry,
         now: Timestamp,
     ) -> Result<Response, BackendError> {
-        let QueueEntry { key, token, .. } = entry;
-        let held = self.token(key, now)?.cloned();
-        if self.is_foreign_queue(key, now) {
+        let QueueEntry { key, token, ttl, .. } = entry;
+        if self.token(key, now)? != Some(token) {
+            return self.enter(entry, LockKind::Exclusive, now);
+        }
+        self.writable()?;
+        let fence = self.fence_for(entry, true, false, now)?;
+        // A late claim may follow an extension, and must not shorten it.
+        let extended = self.expires(key, now).filter(|&at| at != Timestamp::NEVER);
+        self.expire(key, extended.unwrap_or(now).max(now + ttl.as_duration()), now);
+        Ok(granted(fence, true))
+    }
+
+    /// Executes *enter* for a caller whose token is not stored in the lock, which is of this `kind`.
+    pub(super) fn enter(
+        &mut self,
+        entry: &QueueEntry,
+        kind: LockKind,
+        now: Timestamp,
+    ) -> Result<Response, BackendError> {
+        let QueueEntry { key, token, mode, .. } = entry;
+        let is_foreign = self.is_foreign_queue(key, now);
+        if *mode == EnterMode::Refresh {
+            // A late refresh must not take the lock for a caller that has left.
+            if !is_foreign && self.waiters(key, now).and_then(|all| all.position(token)).is_none() {
+                return Ok(Response::NotQueued);
+            }
+        } else if self.fits(entry, kind, now)
+            && self.first_waiter(key, kind, Some(token), now).is_none()
+        {
+            return self.admit(entry, kind, self.condition == Health::OutOfMemory, now);
+        } else if *mode == EnterMode::Try {
+            return Ok(Response::Busy);
+        }
+        if is_foreign {
             return Err(invalid_queue(&queue_key(key)));
-        }
-        if held.as_ref() == Some(token) {
-            self.writable()?;
-            self.remove_waiter(key, token, now);
-            return self.grant(entry, true, now);
-        }
-        if entry.is_refresh && !self.is_waiting(key, token, now) {
-            return Ok(Response::NotQueued);
         }
         if self.condition == Health::OutOfMemory {
             return Err(out_of_memory());
         }
         self.writable()?;
-        self.enroll(entry, now);
-        if held.is_none() {
-            if let Some(waiters) = self.waiters(key, now) {
-                waiters.handed_over_since = None;
-            }
-            if self.hand_over(key, Some(token), now).as_ref() == Some(token) {
-                return self.grant(entry, false, now);
-            }
+        let server_time = self.enroll(entry, now);
+        let Served { reply, blocked_until } = self.hand_over(key, kind, Some(token), now);
+        if let Some(reply) = reply {
+            return reply;
         }
-        let position = self.waiters(key, now).map_or(0, |waiters| waiters.position(token));
-        let expires = self.expires(key, now).filter(|&at| at != Timestamp::NEVER);
-        Ok(Response::Queued { position, holder_ttl: expires.map(|at| at.since(now)) })
+        let position = self.waiters(key, now).and_then(|all| all.position(token));
+        let end = match kind {
+            LockKind::Exclusive => self.expires(key, now),
+            _ => self.next_end(key, now).map(|end| end.min(blocked_until.unwrap_or(end))),
+        };
+        let holder_ttl = match end {
+            Some(Timestamp::NEVER) => None,
+            end => Some(end.map_or(Duration::ZERO, |end| end.since(now))),
+        };
+        Ok(Response::Queued { position: position.unwrap_or_default(), holder_ttl, server_time })
     }
 
     /// Executes [`Op::CountWaiters`](crate::op::Op::CountWaiters) at `now`.
@@ -121,7 +101,7 @@ impl Store {
         Ok(Response::Waiters(self.waiters(key, now).map_or(0, |waiters| waiters.len())))
     }
 
-    /// Executes [`Op::Leave`](crate::op::Op::Leave) at `now`.
+    /// Executes [`Op::Leave`](crate::op::Op::Leave) of a plain lock at `now`.
     pub(super) fn leave(
         &mut self,
         key: &Key,
@@ -133,146 +113,149 @@ impl Store {
         if held == Some(true) || self.waiters(key, now).is_some() {
             self.writable()?;
         }
-        let was_first = self.remove_waiter(key, token, now);
-        match (held, retain) {
+        let was_first = self.waiters(key, now).is_some_and(|all| all.is_first(token));
+        self.remove_waiter(key, token, now);
+        Ok(match (held, retain) {
             (Some(true), Some(rest)) => {
                 self.expire(key, now + rest.as_duration(), now);
-                self.notify_first(key, now);
-                Ok(Response::Retained)
+                self.notify_first(key, LockKind::Exclusive, now);
+                Response::Retained
             }
             (Some(true), None) => {
                 self.delete(key, now);
-                let run = self.waiters(key, now).and_then(|waiters| waiters.handed_over_since);
-                if run.is_some_and(|since| now.since(since) >= MAX_HANDOVER_RUN) {
-                    // Clients that poll for the key, without the queue, get it in this gap.
-                    self.end_run(key, now);
-                    self.notify_first(key, now);
-                    return Ok(Response::Released);
-                }
-                let next = self.hand_over(key, None, now);
-                Ok(if next.is_some() { Response::HandedOver } else { Response::Released })
+                self.hand_over(key, LockKind::Exclusive, None, now);
+                Response::Released
             }
             (Some(false), _) => {
-                // The next waiter is now responsible for noticing a release.
+                // The next waiter must now watch the key.
                 if was_first {
-                    self.notify_first(key, now);
+                    self.notify_first(key, LockKind::Exclusive, now);
                 }
-                Ok(Response::HeldByOther)
+                Response::HeldByOther
             }
             (None, _) => {
-                self.hand_over(key, None, now);
-                Ok(Response::KeyMissing)
+                self.hand_over(key, LockKind::Exclusive, None, now);
+                Response::KeyMissing
             }
-        }
+        })
     }
 
-    /// Hands the free lock over to the first live waiter, and returns its token. The waiter `own` is the caller, which
-    /// learns of it by the reply.
-    fn hand_over(&mut self, key: &Key, own: Option<&Token>, now: Timestamp) -> Option<Token> {
-        while let Some(entry) = self.first_alive(key, now) {
-            if own == Some(&entry.token) {
-                self.remove_waiter(key, &entry.token, now);
-                return Some(entry.token);
-            }
-            if let Some(waiters) = self.waiters(key, now) {
-                waiters.handed_over_since.get_or_insert(now);
+    /// Serves the waiters in their order, for as long as they fit: `caller` gets the lock, and the others get an offer.
+    pub(super) fn hand_over(
+        &mut self,
+        key: &Key,
+        kind: LockKind,
+        caller: Option<&Token>,
+        now: Timestamp,
+    ) -> Served {
+        let mut served = Served::default();
+        while self.used(key, now) < u64::from(kind.capacity())
+            && let Some((entry, expires)) = self.first_waiter(key, kind, caller, now)
+        {
+            let is_caller = caller == Some(&entry.token);
+            if !self.fits(&entry, kind, now) {
+                served.blocked_until = (!is_caller).then_some(expires);
+                break;
             }
             self.remove_waiter(key, &entry.token, now);
-            self.put_lock(&entry, now);
-            // Without a fence, the waiter requests it, and receives the error.
-            let fence = entry.fenced.and_then(|_| self.next_fence(key, now).ok());
-            if let Some((fence, retention)) = fence.zip(entry.fenced) {
-                self.put_fence(key, &entry.token, retention.record_ttl(entry.ttl), fence, now);
+            if is_caller {
+                served.reply = Some(self.admit(&entry, kind, false, now));
+                continue;
             }
-            if self.publish(&entry, QueueEvent::HandedOver { fence }) {
-                return Some(entry.token);
+            // If no fence can be issued, the claim fails with the reason.
+            _ = self.fence_for(&entry, false, false, now);
+            if self.send_hint(&entry) {
+                self.store_token(&entry, kind, entry.offer, now);
             }
-            self.delete(key, now);
         }
-        self.end_run(key, now);
-        None
+        served
     }
 
-    /// Asks the first live waiter to enter again.
-    pub(super) fn notify_first(&mut self, key: &Key, now: Timestamp) {
-        while let Some(entry) = self.first_alive(key, now)
-            && !self.publish(&entry, QueueEvent::EnterAgain)
+    /// Tells the first waiter to enter again.
+    pub(super) fn notify_first(&mut self, key: &Key, kind: LockKind, now: Timestamp) {
+        while let Some((entry, _)) = self.first_waiter(key, kind, None, now)
+            && !self.send_hint(&entry)
         {
             self.remove_waiter(key, &entry.token, now);
         }
     }
 
-    pub(super) fn publish(&mut self, entry: &QueueEntry, event: QueueEvent) -> bool {
-        let waiter = WaiterId::new(&entry.token);
-        let message = QueueMessage { key: entry.key.clone(), waiter, event };
-        self.channels.publish(&entry.channel, message)
+    /// Sends a hint if the waiter has a channel. Returns `false` if nobody listens on it: then the waiter is dead.
+    fn send_hint(&mut self, entry: &QueueEntry) -> bool {
+        entry.channel.as_ref().is_none_or(|channel| {
+            let waiter = WaiterId::new(&entry.token);
+            self.channels.publish(channel, QueueMessage { key: entry.key.clone(), waiter })
+        })
     }
 
-    /// Stores the token of `entry` for a new lease, and answers with its fence.
-    fn grant(
+    fn fits(&mut self, entry: &QueueEntry, kind: LockKind, now: Timestamp) -> bool {
+        let count = entry.token.permits().map_or(1, |permits| permits.count);
+        self.used(&entry.key, now) + u64::from(count) <= u64::from(kind.capacity())
+    }
+
+    /// Grants the lock to the caller. A full server refuses that, unless the script has removed something before.
+    fn admit(
         &mut self,
         entry: &QueueEntry,
-        already_held: bool,
+        kind: LockKind,
+        is_full: bool,
         now: Timestamp,
     ) -> Result<Response, BackendError> {
-        let QueueEntry { key, token, ttl, fenced, .. } = entry;
-        let fence = match fenced {
-            // A script that has written before may store a fence on a full server.
-            Some(retention) => Some(self.fence_of_grant(
-                key,
-                token,
-                retention.record_ttl(*ttl),
-                already_held,
-                false,
-                now,
-            )?),
-            None => None,
-        };
-        let extended = self.expires(key, now).filter(|&at| already_held && at != Timestamp::NEVER);
-        self.put_lock(entry, now);
-        // The holder may have extended the lease before a late command arrived.
-        if let (Some(end), Some(lock)) = (extended, self.keys.get_mut(key)) {
-            lock.expires = lock.expires.max(end);
+        let fence = self.fence_for(entry, false, is_full, now)?;
+        if is_full {
+            return Err(out_of_memory());
         }
-        Ok(granted(fence, already_held))
+        self.writable()?;
+        self.store_token(entry, kind, entry.ttl, now);
+        Ok(granted(fence, false))
     }
 
-    fn put_lock(&mut self, QueueEntry { key, token, ttl, .. }: &QueueEntry, now: Timestamp) {
-        let value = Value::Token(token.clone());
-        self.keys.insert(key.clone(), Entry { value, expires: now + ttl.as_duration() });
+    /// Returns the fence of the entry, if it wants one.
+    pub(super) fn fence_for(
+        &mut self,
+        QueueEntry { key, token, ttl, fenced, .. }: &QueueEntry,
+        already_held: bool,
+        is_full: bool,
+        now: Timestamp,
+    ) -> Result<Option<u64>, BackendError> {
+        let Some(kept) = fenced.map(|retention| retention.record_ttl(*ttl)) else { return Ok(None) };
+        self.fence_of_grant(key, token, kept, already_held, is_full, now).map(Some)
+    }
+
+    fn store_token(&mut self, entry: &QueueEntry, kind: LockKind, ttl: Ttl, now: Timestamp) {
+        let QueueEntry { key, token, .. } = entry;
+        let expires = now + ttl.as_duration();
+        if let Some(permits) = token.permits() {
+            return self.put_permits(key, kind, (token, permits.count), expires, now);
+        }
+        self.keys.insert(key.clone(), Entry { value: Value::Token(token.clone()), expires });
         self.tracking.changed(key);
     }
 
-    pub(super) fn is_waiting(&mut self, key: &Key, token: &Token, now: Timestamp) -> bool {
-        self.waiters(key, now).is_some_and(|waiters| waiters.places.contains_key(token))
-    }
-
-    pub(super) fn remove_waiter(&mut self, key: &Key, token: &Token, now: Timestamp) -> bool {
-        let was_first = self.waiters(key, now).is_some_and(|waiters| waiters.remove(token));
-        self.remove_unused_queue(key, now);
-        was_first
-    }
-
-    pub(super) fn first_alive(&mut self, key: &Key, now: Timestamp) -> Option<QueueEntry> {
-        let first = self.waiters(key, now)?.first_alive(now);
-        self.remove_unused_queue(key, now);
-        first
-    }
-
-    /// Forgets for how long the lock was handed over, if it is free or about to be.
-    fn end_run(&mut self, key: &Key, now: Timestamp) {
-        if let Some(waiters) = self.waiters(key, now) {
-            waiters.handed_over_since = None;
-        }
-        self.remove_unused_queue(key, now);
-    }
-
-    fn remove_unused_queue(&mut self, key: &Key, now: Timestamp) {
-        let is_unused = |waiters: &mut Waiters| {
-            waiters.by_place.is_empty() && waiters.handed_over_since.is_none()
-        };
-        if self.waiters(key, now).is_some_and(is_unused) {
+    pub(super) fn remove_waiter(&mut self, key: &Key, token: &Token, now: Timestamp) {
+        let Some(waiters) = self.waiters(key, now) else { return };
+        waiters.remove(token);
+        if waiters.len() == 0 {
             self.keys.remove(&queue_key(key));
+        }
+    }
+
+    /// Returns the first live waiter with the end of its entry, and removes those ahead of it. The caller is alive, and a
+    /// waiter for another kind of lock is not.
+    fn first_waiter(
+        &mut self,
+        key: &Key,
+        kind: LockKind,
+        caller: Option<&Token>,
+        now: Timestamp,
+    ) -> Option<(QueueEntry, Timestamp)> {
+        loop {
+            let (entry, expires) = self.waiters(key, now)?.first()?.clone();
+            let is_same_kind = entry.token.permits().is_none() == (kind == LockKind::Exclusive);
+            if caller == Some(&entry.token) || (now <= expires && is_same_kind) {
+                return Some((entry, expires));
+            }
+            self.remove_waiter(key, &entry.token, now);
         }
     }
 
@@ -283,23 +266,30 @@ impl Store {
         }
     }
 
-    /// Adds or refreshes the entry. The queue's key outlives it by as much again.
-    pub(super) fn enroll(&mut self, entry: &QueueEntry, now: Timestamp) {
-        let lifetime = entry_lifetime(entry.ttl);
+    /// Adds or refreshes the entry, and returns the server's time. The queue's key outlives the entry by as much again.
+    fn enroll(&mut self, entry: &QueueEntry, now: Timestamp) -> u64 {
+        // No two waiters arrive at the same time, also if a test's clock stands still.
+        self.last_arrival = self.epoch.saturating_add(micros(now)).max(self.last_arrival + 1);
+        let arrival = match entry.mode {
+            EnterMode::Join(Some(earlier)) => earlier.min(self.last_arrival),
+            _ => self.last_arrival,
+        };
         let new = || Entry { value: Value::Waiters(Waiters::default()), expires: now };
         let queue = self.keys.entry(queue_key(&entry.key)).or_insert_with(new);
         if queue.expires <= now {
             *queue = new();
         }
-        let Value::Waiters(waiters) = &mut queue.value else { return };
-        if waiters.by_place.is_empty() || queue.expires < now + lifetime {
-            queue.expires = now + lifetime * 2;
+        if queue.expires < now + entry.lifetime {
+            queue.expires = now + entry.lifetime * 2;
         }
-        waiters.enter(entry, now + lifetime);
+        if let Value::Waiters(waiters) = &mut queue.value {
+            waiters.enter(entry, arrival, now + entry.lifetime);
+        }
+        self.last_arrival
     }
 
     /// Returns whether the queue's key holds another program's value.
-    pub(super) fn is_foreign_queue(&self, key: &Key, now: Timestamp) -> bool {
+    fn is_foreign_queue(&self, key: &Key, now: Timestamp) -> bool {
         let entry = self.keys.get(&queue_key(key)).filter(|entry| now < entry.expires);
         entry.is_some_and(|entry| !matches!(entry.value, Value::Waiters(_)))
     }

@@ -1,204 +1,150 @@
-//! [`Acquire`]: the state machine of one lock acquisition, from the wait queue to the grant.
+//! [`Acquire`]: the state machine of one lock acquisition, from the client's line to the grant.
+//!
+//! **Only the reply to a command that gave the key the caller's whole TTL grants the lock**, and the lease counts from the moment
+//! at which that command was sent. A release merely *offers* the lock: it stores the first waiter's token for about 250 ms. The
+//! waiter's next *enter* finds its token, and so *claims* the lock. `wait.rs` and `queue.rs` say when that is sent; no timing there affects
+//! safety.
+//!
+//! ```text
+//! New ─▶ Behind ─▶ Waiting ◀──▶ Attempting ─▶ Done
+//!           │         ▲             │ a late grant, or the deadline in the queue
+//!           ▼         │             ▼
+//!          Done       └──── RollingBack ◀─ RollbackDue
+//! ```
+//!
+//! `Behind` is the wait for other callers of the client. It ends with their lease, or with the turn to ask the server.
 
-pub mod contention;
+mod limits;
 mod outage;
 pub mod outcome;
-mod queue_entry;
-mod replies;
-mod server_queue;
-mod state;
-#[cfg(test)]
-mod tests;
+mod queue;
 pub mod together;
 mod tokens;
-mod transfer;
-mod turn;
-mod wait_strategy;
+mod wait;
 
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use super::{Channel, Event, GrantFacts, RequestId, StateMachine, Step};
+use event_listener::EventListener;
+
+use self::{limits::Limits, outage::Outage, outcome::AcquireOutcome, tokens::Tokens, wait::Wait};
+use super::{Channel, Event, GrantFacts, RequestId, StateMachine, Step, listener::REFUSED_PAUSE};
 use crate::{
-    BackendError, BackendErrorKind, Confirm, FenceRetention, Key, Token, Ttl,
+    BackendError, BackendErrorKind, FenceRetention, Token,
     key::slot::fence_key,
-    op::{Op, response_timeout},
+    keys::{Keys, LeaseTerms, LeaseTransfer, LineOutcome, NextStep, Ticket, Turn},
+    op::{Op, QueueEntry, Response, WaiterId},
     options::LockOptions,
     time::Timestamp,
-    wait_queue::{TicketView, WaitQueue},
 };
-use contention::{Contention, ContentionTracker, StartDelay};
-use outage::Outage;
-use outcome::AcquireOutcome;
-use server_queue::ServerQueue;
-use state::{LastReply, State};
-use wait_strategy::{WaitAction, WaitStrategy};
 
-/// The state machine of one lock acquisition. It uses one token on one server, and may change tokens on a quorum.
+/// The state machine of one lock acquisition.
+///
+/// The driver polls it after each reply, at the time of its last [`Step::Wait`], and when [`Acquire::listen`] reports news. It
+/// may stop at any step. Then it must release [`Acquire::orphaned_tokens`] before it drops the machine.
 #[derive(Debug)]
 pub struct Acquire {
-    key: Key,
-    /// The initial token; `token` is the one in use.
-    first: Token,
-    token: Token,
-    /// Tokens with an unacknowledged release. Reusing one could let the late release delete a new grant.
-    abandoned_tokens: Vec<Token>,
-    ttl: Ttl,
-    /// Whether the caller takes over the lease of the local holder.
-    accepts_transfer: bool,
-    /// Whether the caller may wait in the server's queue.
-    is_fair: bool,
-    /// The mean pause of a caller that only polls.
-    poll_interval: Option<Duration>,
-    /// The retention of the fence if one is requested, and the fence that was issued.
-    fenced: Option<FenceRetention>,
-    fence: Option<u64>,
-    /// The replicas that must acknowledge the grant.
-    confirm: Option<Confirm>,
-    timeout: Duration,
-    /// The client's response timeout, which is not less than `timeout`.
-    limit: Duration,
-    began: Timestamp,
-    /// `None` allows one attempt.
-    deadline: Option<Timestamp>,
-    /// The end of the last attempt, one response timeout after the deadline; `None` before the first attempt.
-    ends_at: Option<Timestamp>,
-    /// The place in the local queue; `None` for a caller that does not wait.
-    ticket: Option<TicketView>,
-    /// The time that the waiter leaves to the local waiters ahead after they should have acted.
-    max_delay: Duration,
-    waiting: WaitStrategy,
-    /// Whether the lock was busy, or another local waiter was ahead in the queue.
-    has_waited: bool,
-    /// The entry in the server's queue; `None` if the client listens on no channel.
-    server_queue: Option<ServerQueue>,
-    /// The client's tracker, or else one of its own.
-    tracker: OnceLock<Arc<ContentionTracker>>,
-    contention: Contention,
-    next_id: u64,
+    request: Request,
+    ticket: Ticket,
+    tokens: Tokens,
+    limits: Limits,
+    wait: Wait,
     state: State,
-    /// Whether a command may arrive after the release. See [`GrantFacts::partial`].
-    partial: bool,
-    has_min_hold: bool,
-    /// The send time of the first ambiguous attempt. If it was granted, the lease began then.
-    ambiguous_since: Option<Timestamp>,
-    /// The last reply, for the error at the deadline.
-    last: LastReply,
+    /// The error that the caller gets at its deadline; `None` if the lock was busy. An error is never reported as "busy".
+    error: Option<BackendError>,
     outage: Outage,
-    /// The time until which an earlier attempt of this acquisition may itself keep members of a quorum busy.
-    own_key_until: Timestamp,
-    /// Whether the one retry without backoff was used: a connection that died while idle is no outage.
-    immediate_retry_used: bool,
+    /// What the line knew at the start: whether the server has queues, and whether the lock was busy a moment ago.
+    has_queues: bool,
+    is_contended: bool,
+    has_waited: bool,
+    /// Whether the one retry without a pause is left: a connection that died while idle is no outage.
+    may_retry_at_once: bool,
+    requests: u64,
 }
 
+/// The lease that the caller wants.
+#[derive(Debug)]
+struct Request {
+    terms: LeaseTerms,
+    /// The retention of the fence, if one is requested.
+    fenced: Option<FenceRetention>,
+    adopts_permits: bool,
+    /// Whether the lease of the holder ahead will do. A fence needs a command, and a lease without renewal its whole TTL.
+    accepts_transfer: bool,
+}
+
+#[derive(Debug)]
+enum State {
+    New,
+    Behind,
+    Waiting,
+    Attempting { id: RequestId, sent: Timestamp },
+    RollbackDue,
+    RollingBack { id: RequestId },
+    Done(Option<AcquireOutcome>),
+}
+
+type AcquireStep = Step<AcquireOutcome, Channel>;
+
 impl Acquire {
-    /// Creates the acquisition of `request.key` with `token`; `limit` is the client's response timeout.
+    /// Joins the callers of `options.key` in `keys`, with `token`. `limit` is the client's response timeout.
     #[must_use]
     pub fn new(
-        request: &LockOptions,
+        keys: &Arc<Keys>,
+        options: &LockOptions,
         token: Token,
         limit: Duration,
         seed: u64,
         now: Timestamp,
     ) -> Self {
-        if request.fence {
+        if options.fence {
             // The first one makes a table, which must not take time from the server's reply.
-            _ = fence_key(&request.key);
+            _ = fence_key(&options.key);
         }
-        let token = token.with_permits(request.permits);
+        let confirm = options.confirm.map(|confirm| confirm.resolve(options.ttl));
+        let request = Request {
+            terms: LeaseTerms { ttl: options.ttl, confirm },
+            fenced: options.fence.then_some(FenceRetention::DEFAULT),
+            adopts_permits: options.adopts_permits,
+            accepts_transfer: options.is_fair() && options.renew && !options.fence,
+        };
         Self {
-            key: request.key.clone(),
-            first: token.clone(),
-            token,
-            abandoned_tokens: Vec::new(),
-            ttl: request.ttl,
-            // A fence needs a command, and a lease without renewal its whole TTL.
-            accepts_transfer: request.is_fair()
-                && request.renew
-                && !request.fence
-                && request.permits.is_none(),
-            is_fair: request.is_fair(),
-            poll_interval: request.poll_interval,
-            fenced: request.fence.then_some(FenceRetention::DEFAULT),
-            fence: None,
-            confirm: request.confirm.map(|confirm| confirm.resolve(request.ttl)),
-            timeout: response_timeout(limit, request.ttl),
-            limit,
-            began: now,
-            deadline: (!request.wait.is_zero()).then(|| now + request.wait),
-            ends_at: None,
-            ticket: None,
-            max_delay: WaitQueue::max_delay(request.wait),
-            waiting: WaitStrategy::new(seed),
-            has_waited: false,
-            server_queue: None,
-            tracker: OnceLock::new(),
-            contention: Contention::default(),
-            next_id: 0,
+            request,
+            ticket: Ticket::new(keys, options),
+            tokens: Tokens::new(token.with_permits(options.permits)),
+            limits: Limits::new(options, limit, now),
+            wait: Wait::new(options, seed),
             state: State::New,
-            partial: false,
-            has_min_hold: request.hold.min.is_some(),
-            ambiguous_since: None,
-            last: LastReply::Nothing,
-            outage: Outage::of_wait(request.wait),
-            own_key_until: Timestamp::default(),
-            immediate_retry_used: false,
+            error: None,
+            outage: Outage::of_wait(options.wait),
+            has_queues: false,
+            is_contended: false,
+            has_waited: false,
+            may_retry_at_once: true,
+            requests: 0,
         }
-    }
-
-    /// Sets the client's contention tracker, by which the client yields to others after its own release.
-    #[must_use]
-    pub fn with_contention(mut self, tracker: Arc<ContentionTracker>) -> Self {
-        self.tracker = tracker.into();
-        self
     }
 
     /// Sets the time for which a fence, if one is requested, is stored after the lease.
     #[must_use]
     pub fn with_fence_retention(mut self, retention: FenceRetention) -> Self {
-        self.fenced = self.fenced.and(Some(retention));
+        self.request.fenced = self.request.fenced.and(Some(retention));
         self
     }
 
-    fn tracker(&self) -> &ContentionTracker {
-        self.tracker.get_or_init(Arc::default)
+    /// Returns a listener for news since the last poll: the caller's turn, a hint, or an invalidation.
+    #[must_use]
+    pub fn listen(&self) -> EventListener {
+        self.ticket.listen()
     }
 
-    /// Starts the acquisition: this waiter is a head of the local queue.
-    fn start(&mut self, now: Timestamp) {
-        if self.take_transfer(now) {
-            return;
-        }
-        self.contention = self.tracker().get(&self.key);
-        self.join_if_contended(now);
-        let may_race = self.deadline.is_some()
-            && self.token.permits().is_none()
-            && self.poll_interval.is_none();
-        let first = if may_race && !self.may_join_server_queue(now) {
-            let pauses = !self.is_queue_supported(now);
-            self.contention.first_attempt(pauses, self.waiting.random(), now)
-        } else {
-            StartDelay::Immediate
-        };
-        self.state = match first {
-            StartDelay::Immediate => State::ReadyAt(now),
-            StartDelay::Delay(until) => State::ReadyAt(until.min(self.deadline.unwrap_or(now))),
-            StartDelay::Yield(until) => {
-                self.waiting.give_way(until);
-                State::Waiting
-            }
-        };
+    /// Returns the caller's place in its client's line, which the lease keeps until its release is answered.
+    #[must_use]
+    pub fn take_ticket(&mut self) -> Ticket {
+        debug_assert!(matches!(self.state, State::Done(_)), "a waiter needs its place");
+        self.ticket.take()
     }
 
-    /// Returns whether other clients that wait for the lock stand in the server's queue.
-    fn is_queue_supported(&self, now: Timestamp) -> bool {
-        let is_supported = |ticket: &TicketView| ticket.has_queued_contenders(now);
-        self.server_queue.is_some() && self.ticket.as_ref().is_some_and(is_supported)
-    }
-
-    /// Returns whether the lock was busy, or another local waiter was ahead in the queue.
+    /// Returns whether the lock was busy, or another caller of the client was ahead.
     #[must_use]
     pub const fn has_waited(&self) -> bool {
         self.has_waited
@@ -209,164 +155,467 @@ impl Acquire {
         self.outage.take_report()
     }
 
-    fn finish(&mut self, acquired: AcquireOutcome) {
-        self.state = State::Finished(Some(acquired));
+    /// Returns the tokens that may remain on a server without holding the lock. They must be released if this machine is
+    /// dropped now, or has finished.
+    #[must_use]
+    pub fn orphaned_tokens(&self) -> Vec<Token> {
+        let own = match &self.state {
+            State::Behind => self.ticket.stop_waiting().0.map(|lease| lease.token),
+            State::Done(Some(AcquireOutcome::Granted(facts))) => Some(facts.token.clone()),
+            State::Attempting { .. } => Some(self.tokens.current().clone()),
+            _ => self.tokens.may_remain().then(|| self.tokens.current().clone()),
+        };
+        self.tokens.abandoned().iter().cloned().chain(own).collect()
     }
 
-    fn out_of_time(&mut self, now: Timestamp) {
-        let last = std::mem::replace(&mut self.last, LastReply::Nothing);
-        self.finish(match (last, self.deadline) {
-            // An error is never reported as "busy".
-            (LastReply::Error(error), _) => AcquireOutcome::Failed(error),
-            (_, Some(_)) => AcquireOutcome::TimedOut {
-                waited: now.since(self.began),
-                never_expires: self.waiting.never_expires(),
-            },
-            (_, None) => AcquireOutcome::Busy,
-        });
-    }
-
-    fn ask_again(&mut self, now: Timestamp, pause: Duration) {
-        match self.deadline {
-            Some(deadline) if now < deadline => {
-                self.state = State::ReadyAt((now + pause).min(deadline))
-            }
-            _ => self.out_of_time(now),
+    /// Starts the acquisition, and returns its first request if that is a plain attempt to be sent now.
+    fn first_attempt(&mut self, now: Timestamp) -> Option<(RequestId, Op, Duration)> {
+        if self.request.terms.confirm.is_some() || self.ticket.is_closed() {
+            return None;
+        }
+        if matches!(self.state, State::New) {
+            self.take_turn(now);
+        }
+        if !matches!(self.state, State::Waiting) || self.wait.is_queued() || now < self.due() {
+            return None;
+        }
+        match self.attempt(now)? {
+            Step::Send { id, op, timeout, .. } => Some((id, op, timeout)),
+            Step::Wait(_) | Step::Done(_) => None,
         }
     }
 
-    /// Returns whether the caller must get its answer now.
-    fn is_over(&self, now: Timestamp) -> bool {
-        self.ends_at.is_some_and(|end| now >= end)
+    /// Returns whether the lock is granted, and the caller has yet to take it.
+    const fn is_granted(&self) -> bool {
+        matches!(self.state, State::Done(Some(AcquireOutcome::Granted(_))))
     }
 
-    /// Returns the timeout of an operation that may take `total`: the last one ends in time for the caller.
-    fn limited(&self, total: Duration, now: Timestamp) -> Duration {
-        self.ends_at.map_or(total, |end| total.min(end.since(now)))
+    // The steps. Each returns `None` if it has changed the state, and the next one decides.
+
+    fn take_turn(&mut self, now: Timestamp) -> Option<AcquireStep> {
+        let wants = self.request.accepts_transfer.then_some(self.request.terms);
+        match self.ticket.turn(wants, now) {
+            Turn::Lease(lease) => self.take_lease(lease, now),
+            Turn::Head(start) => {
+                self.has_queues = start.has_queues;
+                self.is_contended = start.history.is_contended(now);
+                self.wait.start(&start, now);
+                self.state = State::Waiting;
+            }
+            Turn::Behind(check_at) => {
+                (self.state, self.has_waited) = (State::Behind, true);
+                if now < self.limits.deadline() {
+                    return Some(Step::Wait(check_at.min(self.limits.deadline())));
+                }
+                match self.stop_waiting() {
+                    LineOutcome::Busy => self.run_out_of_time(now),
+                    LineOutcome::Failed(error) => self.finish(AcquireOutcome::Failed(error)),
+                    // Neither "busy" nor an error is known to be true, so the caller makes one attempt, and joins no queue.
+                    LineOutcome::Silent => {
+                        self.wait.ask_at(now);
+                        self.state = State::Waiting;
+                    }
+                }
+            }
+        }
+        None
     }
 
-    fn id(&mut self) -> RequestId {
-        self.next_id += 1;
-        RequestId(self.next_id)
+    fn stop_waiting(&mut self) -> LineOutcome {
+        let (lease, outcome) = self.ticket.stop_waiting();
+        lease.into_iter().for_each(|lease| self.tokens.abandon(lease.token));
+        outcome
+    }
+
+    fn take_lease(&mut self, lease: LeaseTransfer, now: Timestamp) {
+        let LeaseTransfer { terms, token, valid_until, tenure, was_queued } = lease;
+        debug_assert_eq!(terms, self.request.terms);
+        self.finish(AcquireOutcome::Granted(GrantFacts {
+            token,
+            sent: valid_until - terms.ttl.validity(),
+            held_since: now,
+            valid_until,
+            fence: None,
+            was_queued,
+            partial: false,
+            tenure: Some(tenure),
+        }));
+    }
+
+    /// Returns the time of the next attempt. The last one is made at the deadline, because the lock may just have become free.
+    fn due(&self) -> Timestamp {
+        self.wait.due().min(self.limits.deadline())
+    }
+
+    fn wait_or_ask(&mut self, now: Timestamp) -> Option<AcquireStep> {
+        if now >= self.due() {
+            return self.attempt(now);
+        }
+        if now < self.wait.read_at() {
+            let until = self.due().min(self.wait.read_at());
+            return self.record_step(until, None, now).then_some(Step::Wait(until));
+        }
+        // All callers share the tracking connection, which a missing reply costs. So the read has the client's whole timeout.
+        let (channel, timeout) = (Channel::Tracking, self.limits.limit());
+        self.record_step(now + timeout, Some(channel), now).then(|| {
+            let id = self.next_id();
+            self.wait.on_read_sent(id);
+            Step::Send { id, channel, op: Op::QueryTtl { key: self.ticket.key().clone() }, timeout }
+        })
+    }
+
+    fn attempt(&mut self, now: Timestamp) -> Option<AcquireStep> {
+        let op = self.attempt_op(now).confirmed(self.request.terms.confirm, self.limits.timeout());
+        let timeout = self.limits.attempt_timeout(&op, now);
+        self.record_step(now + timeout, Some(Channel::Command), now).then(|| {
+            let id = self.next_id();
+            self.state = State::Attempting { id, sent: now };
+            self.wait.on_attempt_sent();
+            Step::Send { id, channel: Channel::Command, op, timeout }
+        })
+    }
+
+    fn attempt_op(&mut self, now: Timestamp) -> Op {
+        let Request { terms: LeaseTerms { ttl, .. }, fenced, adopts_permits, .. } = self.request;
+        let (key, token) = (self.ticket.key(), self.tokens.current());
+        let entry = || QueueEntry { adopts_permits, ..QueueEntry::without_queue(key, token, ttl, fenced) };
+        if let Some(waiter) = self.wait.queue() {
+            let channel = self.ticket.accept_hints(WaiterId::new(token));
+            return Op::Enter(waiter.entry(entry(), channel, now));
+        }
+        debug_assert!(!self.tokens.was_queued(), "a plain attempt would take an offer for a grant");
+        match fenced {
+            _ if adopts_permits => Op::Enter(entry()),
+            Some(retention) => Op::AcquireFenced { key: key.clone(), token: token.clone(), ttl, retention },
+            None => Op::Acquire { key: key.clone(), token: token.clone(), ttl },
+        }
+    }
+
+    fn roll_back(&mut self, now: Timestamp) -> Option<AcquireStep> {
+        if self.limits.is_over(now) {
+            // The release continues in the background.
+            self.run_out_of_time(now);
+            return None;
+        }
+        let (key, token) = (self.ticket.key().clone(), self.tokens.current().clone());
+        let op = match self.tokens.was_queued() {
+            true => Op::Leave { key, token, retain: None },
+            false => Op::Release { key, token },
+        };
+        let timeout = self.limits.timeout_of(&op, now);
+        self.record_step(now + timeout, Some(Channel::Command), now).then(|| {
+            let id = self.next_id();
+            self.state = State::RollingBack { id };
+            Step::Send { id, channel: Channel::Command, op, timeout }
+        })
+    }
+
+    /// Tells the client when this caller acts again, and on which channel it `sends` now. Returns `false` if it came so late that
+    /// the lease manager has released its token. Then it goes on with another one.
+    fn record_step(&mut self, due: Timestamp, sends: Option<Channel>, now: Timestamp) -> bool {
+        let token = self.tokens.current();
+        let is_in_flight = sends == Some(Channel::Command);
+        let stake = (is_in_flight || self.tokens.may_remain()).then_some((token, self.request.terms.ttl));
+        let watches = sends == Some(Channel::Tracking);
+        let rests_from = if is_in_flight { Timestamp::NEVER } else { self.wait.rests_from() };
+        let step = NextStep { due, is_in_flight, watches, rests_from, stake };
+        let is_recorded = self.ticket.record_step(token, &step);
+        if !is_recorded {
+            self.tokens.record_removed();
+            self.begin_again(now);
+        }
+        is_recorded
+    }
+
+    /// Replaces a token that the lease manager has withdrawn. The caller keeps its place, and gets at least one more attempt.
+    fn begin_again(&mut self, now: Timestamp) {
+        self.tokens.replace();
+        self.wait.queue().into_iter().for_each(|waiter| waiter.on_new_token());
+        self.limits.restart();
+        self.wait.ask_at(now);
+        self.state = State::Waiting;
+    }
+
+    fn next_id(&mut self) -> RequestId {
+        self.requests += 1;
+        RequestId(self.requests)
+    }
+
+    // The replies.
+
+    fn on_attempt_reply(&mut self, reply: Result<Response, BackendError>, sent: Timestamp, now: Timestamp) {
+        let (reply, is_partial) = Response::split(reply);
+        let is_enter = self.wait.is_queued();
+        match reply {
+            Ok(Response::Granted) => self.on_grant(None, sent, is_partial, now),
+            Ok(Response::GrantedFenced { fence, already_held: false }) => {
+                self.on_grant(Some(fence), sent, is_partial, now);
+            }
+            Ok(Response::AlreadyHeld) => self.on_grant(None, self.start_of_found(sent), is_partial, now),
+            Ok(Response::GrantedFenced { fence, already_held: true }) => {
+                self.on_grant(Some(fence), self.start_of_found(sent), is_partial, now);
+            }
+            Ok(Response::Busy) => {
+                if is_partial {
+                    // A member of the quorum has not acknowledged the rollback.
+                    self.tokens.record_ambiguous(false, sent);
+                    self.tokens.replace();
+                }
+                self.on_busy(sent, now);
+            }
+            Ok(Response::Queued { position, holder_ttl, server_time }) => {
+                self.on_queued(position, holder_ttl, server_time, sent, now);
+            }
+            Ok(Response::NotQueued) => {
+                self.wait.queue().into_iter().for_each(|waiter| waiter.on_gone());
+                self.ask_at_once(now);
+            }
+            Ok(Response::OtherKind(found)) => self.finish(AcquireOutcome::OtherKind(found)),
+            Ok(Response::NotReplicated { acked, required, may_remain }) => {
+                if may_remain {
+                    self.tokens.record_ambiguous(is_enter, sent);
+                }
+                self.finish(AcquireOutcome::NotReplicated { acked, required });
+            }
+            Ok(other) => {
+                let text = format!("an acquire got an unexpected reply: {other:?}");
+                self.on_error(BackendError::ambiguous(BackendErrorKind::UnexpectedReply, text), sent, now);
+            }
+            Err(error) if is_enter && (is_refusal(&error) || error.is_slot_moving()) => {
+                self.on_queue_refused(error, now);
+            }
+            Err(error) => self.on_error(error, sent, now),
+        }
+        self.outage.record(self.error.as_ref(), now);
+    }
+
+    /// Returns the start of a lease whose token the attempt of `sent` found in the key.
+    ///
+    /// *Enter* has then set the TTL anew. A plain attempt has not: the key was set by an earlier one whose reply was lost, perhaps
+    /// by the first of them. If no reply was lost, a command was duplicated in transit.
+    fn start_of_found(&self, sent: Timestamp) -> Timestamp {
+        if self.wait.is_queued() {
+            return sent;
+        }
+        self.tokens.ambiguous_since().unwrap_or(self.limits.began())
+    }
+
+    /// Takes a grant by a command that was sent at `sent`.
+    fn on_grant(&mut self, fence: Option<u64>, sent: Timestamp, partial: bool, now: Timestamp) {
+        self.tokens.record_stored(self.wait.is_queued());
+        let valid_until = sent + self.request.terms.ttl.validity();
+        if now >= valid_until {
+            let text = "the grant came after its lease had run out; the ttl is too short for this server";
+            let error = BackendError::ambiguous(BackendErrorKind::Timeout, text);
+            self.ticket.record_error(&error);
+            (self.error, self.state) = (Some(error), State::RollbackDue);
+            return;
+        }
+        let token = self.tokens.current().clone();
+        if !self.ticket.take_grant(&token, !self.wait.may_queue(self.has_queues), now) {
+            return self.begin_again(now);
+        }
+        let was_queued = self.tokens.was_queued();
+        self.tokens.record_grant();
+        self.error = None;
+        self.finish(AcquireOutcome::Granted(GrantFacts {
+            token,
+            sent,
+            held_since: sent,
+            valid_until,
+            fence,
+            was_queued,
+            partial,
+            tenure: None,
+        }));
+    }
+
+    fn on_busy(&mut self, sent: Timestamp, now: Timestamp) {
+        let is_retry = self.error.is_some();
+        // If this caller's own key may be in the way, the error that left it there is the reason.
+        if !self.tokens.may_have_blocked(sent) {
+            self.error = None;
+        }
+        self.has_queues = self.ticket.record_busy(self.error.as_ref(), now);
+        if now >= self.limits.deadline() {
+            return self.run_out_of_time(now);
+        }
+        self.wait.on_busy(self.has_queues, is_retry, sent, now);
+        (self.state, self.has_waited) = (State::Waiting, true);
+    }
+
+    fn on_queued(
+        &mut self,
+        position: u64,
+        holder_ttl: Option<Duration>,
+        server_time: u64,
+        sent: Timestamp,
+        now: Timestamp,
+    ) {
+        self.tokens.record_stored(true);
+        (self.error, self.has_waited) = (None, true);
+        let arrival = self.wait.queue().map_or(server_time, |it| it.on_queued(server_time, sent, now));
+        let rank = self.ticket.record_queued(arrival, now);
+        self.wait.on_queued((position, rank), holder_ttl, sent, now);
+        if now < self.limits.deadline() {
+            self.state = State::Waiting;
+        } else if self.ticket.has_successor() {
+            // The next caller enters while this one leaves in the background, so the line is never missing from the queue.
+            self.run_out_of_time(now);
+        } else {
+            self.state = State::RollbackDue;
+        }
+    }
+
+    /// Goes on with a plain attempt, because the user has no queue, or because a slot that moves serves no script on several keys.
+    fn on_queue_refused(&mut self, error: BackendError, now: Timestamp) {
+        // With `confirm`, the refusal may be that of the wait for replicas, which says nothing about other callers.
+        if is_refusal(&error) && self.request.terms.confirm.is_none() {
+            self.ticket.refuse_queues(now + REFUSED_PAUSE);
+            self.has_queues = false;
+        }
+        if self.tokens.was_queued() {
+            self.tokens.replace();
+        }
+        self.wait.leave_queue();
+        self.error = Some(error);
+        self.ask_at_once(now);
+    }
+
+    fn on_error(&mut self, error: BackendError, sent: Timestamp, now: Timestamp) {
+        self.ticket.record_error(&error);
+        if error.is_ambiguous() {
+            self.tokens.record_ambiguous(self.wait.is_queued(), sent);
+            if error.kind() == BackendErrorKind::NoQuorum {
+                // The quorum has sent a rollback.
+                self.tokens.replace_blocking(now + self.request.terms.ttl.as_duration());
+            }
+        }
+        if !error.is_transient() {
+            return self.finish(AcquireOutcome::Failed(error));
+        }
+        // A connection that breaks does so at once. One that could not be opened in all of the time gets no second attempt after
+        // the caller's wait.
+        let is_broken = error.is_connection_error()
+            && (error.is_ambiguous() || now.since(sent) < self.limits.timeout());
+        self.error = Some(error);
+        if is_broken && std::mem::take(&mut self.may_retry_at_once) {
+            self.ask_at_once(now);
+        } else {
+            self.ask_after_pause(now);
+        }
+    }
+
+    /// Takes the reply to the release of a grant that came too late, or of an entry whose wait is over.
+    fn on_rollback_reply(&mut self, reply: &Result<Response, BackendError>, now: Timestamp) {
+        let key_ends = now + self.request.terms.ttl.as_duration();
+        match reply {
+            Ok(Response::Released | Response::KeyMissing | Response::HeldByOther) => {
+                self.tokens.record_removed();
+            }
+            // If the release is lost, the token keeps the key for a TTL. A shorter wait could not tell that from another holder.
+            Err(error) if error.is_transient() && key_ends < self.limits.deadline() => {}
+            _ => return self.run_out_of_time(now),
+        }
+        if self.tokens.may_remain() {
+            self.tokens.replace_blocking(key_ends);
+        } else {
+            self.tokens.replace();
+        }
+        self.wait.queue().into_iter().for_each(|waiter| waiter.on_new_token());
+        self.ask_after_pause(now);
+    }
+
+    /// Repeats an attempt that said nothing about the lock, also after the deadline.
+    fn ask_at_once(&mut self, now: Timestamp) {
+        if self.limits.is_over(now) {
+            return self.run_out_of_time(now);
+        }
+        self.limits.fix_end();
+        self.wait.ask_at(now);
+        self.state = State::Waiting;
+    }
+
+    fn ask_after_pause(&mut self, now: Timestamp) {
+        if now >= self.limits.deadline() {
+            return self.run_out_of_time(now);
+        }
+        self.wait.back_off(now);
+        self.state = State::Waiting;
+    }
+
+    fn run_out_of_time(&mut self, now: Timestamp) {
+        let outcome = match self.error.take() {
+            Some(error) => AcquireOutcome::Failed(error),
+            None if self.limits.waits() => AcquireOutcome::TimedOut {
+                waited: now.since(self.limits.began()),
+                never_expires: self.wait.never_expires(),
+            },
+            None => AcquireOutcome::Busy,
+        };
+        self.finish(outcome);
+    }
+
+    fn close(&mut self) {
+        match self.state {
+            State::Done(_) => return,
+            State::Behind => _ = self.stop_waiting(),
+            // The request may still be granted.
+            State::Attempting { sent, .. } => self.tokens.record_ambiguous(self.wait.is_queued(), sent),
+            _ => {}
+        }
+        self.finish(AcquireOutcome::Closed);
+    }
+
+    fn finish(&mut self, outcome: AcquireOutcome) {
+        self.state = State::Done(Some(outcome));
     }
 }
 
-impl Acquire {
-    /// Returns the next step, which does not depend on the local queue once the machine has started.
-    fn next_step(&mut self, now: Timestamp) -> Step<AcquireOutcome, Channel> {
-        if matches!(self.state, State::RollbackDue) && self.is_over(now) {
-            // The release continues in the background.
-            self.out_of_time(now);
-        }
-        let must_queue = matches!(self.state, State::New) && self.waits_for_turn();
-        match &mut self.state {
-            State::New if must_queue => {
-                self.state = State::Queued;
-                self.has_waited = true;
-                self.accept_transfer();
-                self.next_step(now)
-            }
-            State::New => {
-                self.start(now);
-                self.next_step(now)
-            }
-            State::Queued => match (self.deadline, &self.ticket) {
-                (Some(deadline), Some(ticket)) if now < deadline => {
-                    Step::Wait(ticket.check_heads(self.max_delay, now).min(deadline))
-                }
-                _ => {
-                    self.out_of_turn(now);
-                    self.next_step(now)
-                }
-            },
-            State::Waiting => {
-                // The listener may have connected since the last step.
-                self.join_server_queue(now);
-                if !matches!(self.state, State::Waiting) {
-                    return self.next_step(now);
-                }
-                let deadline = self.deadline.unwrap_or(now);
-                match self.waiting.poll(now, self.tracker.get_or_init(Arc::default)) {
-                    WaitAction::Wait(until) if now < deadline => Step::Wait(until.min(deadline)),
-                    WaitAction::QueryTtl if now < deadline => {
-                        let id = self.id();
-                        self.waiting.inquiring(id, now);
-                        let op = Op::QueryTtl { key: self.key.clone() };
-                        // All waiters share the tracking connection, which a missing reply costs.
-                        Step::Send { id, channel: Channel::Tracking, op, timeout: self.limit }
-                    }
-                    _ => {
-                        self.state = State::ReadyAt(now);
-                        self.next_step(now)
-                    }
-                }
-            }
-            State::Enqueued { .. } => self.wait_in_server_queue(now),
-            State::ReadyAt(at) if now < *at => Step::Wait(*at),
-            // At the deadline one last attempt is sent, because the holder may just have released the lock.
-            State::ReadyAt(_) => {
-                let id = self.id();
-                self.state = State::InFlight { id, sent: now };
-                let op = self.acquire_op(now);
-                let last_begins = self.deadline.map_or(now, |deadline| deadline.max(now));
-                self.ends_at.get_or_insert(last_begins + op.total_timeout(self.limit));
-                let timeout = self.limited(op.total_timeout(self.timeout), now);
-                Step::Send { id, channel: Channel::Command, op, timeout }
-            }
-            State::RollbackDue => {
-                let id = self.id();
-                self.state = State::RollingBack { id };
-                let op = self.release_op();
-                let timeout = self.limited(self.timeout, now);
-                Step::Send { id, channel: Channel::Command, op, timeout }
-            }
-            State::InFlight { .. } | State::RollingBack { .. } => Step::Wait(Timestamp::NEVER),
-            State::Finished(output) => match output.take() {
-                Some(output) => Step::Done(output),
-                None => Step::Wait(Timestamp::NEVER),
-            },
-        }
-    }
+/// Returns whether `error` means that the server has no queue for this user.
+fn is_refusal(error: &BackendError) -> bool {
+    matches!(error.kind(), BackendErrorKind::Unsupported | BackendErrorKind::Permission)
 }
 
 impl StateMachine for Acquire {
     type Output = AcquireOutcome;
     type Channel = Channel;
 
-    fn poll(&mut self, now: Timestamp) -> Step<AcquireOutcome, Channel> {
-        self.check_closed();
-        let step = self.next_step(now);
-        self.record_due(&step, now);
-        step
+    fn poll(&mut self, now: Timestamp) -> AcquireStep {
+        let news = self.ticket.take_news();
+        if self.ticket.is_closed() {
+            self.close();
+        }
+        if matches!(self.state, State::Waiting) && !news.is_hinted && !news.has_changed {
+            self.wait.rest_on(|| self.ticket.rank(now), now);
+        }
+        // News during an attempt may be later than its reply, so they cause another one.
+        if news.has_changed {
+            self.wait.on_invalidation(now);
+        }
+        if news.is_hinted {
+            self.wait.on_hint(now);
+        }
+        loop {
+            let step = match &mut self.state {
+                State::New | State::Behind => self.take_turn(now),
+                State::Waiting => self.wait_or_ask(now),
+                State::RollbackDue => self.roll_back(now),
+                State::Attempting { .. } | State::RollingBack { .. } => Some(Step::Wait(Timestamp::NEVER)),
+                State::Done(outcome) => Some(outcome.take().map_or(Step::Wait(Timestamp::NEVER), Step::Done)),
+            };
+            if let Some(step) = step {
+                return step;
+            }
+        }
     }
 
     fn handle(&mut self, event: Event, now: Timestamp) {
-        match (event, &self.state) {
-            (Event::QueueHead | Event::KeyChanged, State::Queued) => self.start(now),
-            (Event::KeyChanged, State::Waiting) => self.waiting.changed(now, &mut self.contention),
-            // The TTL of a lock with permits does not tell when one is free.
-            (Event::Reply(id, Ok(_)), State::Waiting) if self.token.permits().is_some() => {
-                let text = "a lock with permits is polled";
-                let error = BackendError::new(BackendErrorKind::NotReady, text);
-                self.waiting.on_ttl(id, Err(error), now, &mut self.contention);
-            }
-            (Event::Reply(id, reply), State::Waiting) => {
-                self.waiting.on_ttl(id, reply, now, &mut self.contention);
-            }
-            (Event::Reply(id, reply), State::InFlight { id: request, sent }) if id == *request => {
-                self.on_acquire_reply(reply, *sent, now);
-                let error =
-                    if let LastReply::Error(error) = &self.last { Some(error) } else { None };
-                self.outage.record(error, now);
-            }
-            (Event::KeyChanged, State::Enqueued { .. }) => self.on_key_changed(now),
-            (Event::KeyChanged, _) => self.forget_tracking(),
-            (Event::Reply(id, reply), State::Enqueued { .. }) => self.on_tracked(id, &reply, now),
-            (Event::Queue(waiter, event), _) => self.on_queue_event(waiter, event, now),
-            (Event::Reply(id, reply), State::RollingBack { id: request }) if id == *request => {
-                self.on_release_reply(&reply, now);
-            }
-            _ => {}
+        let Event::Reply(id, reply) = event else { return };
+        match self.state {
+            State::Attempting { id: attempt, sent } if id == attempt => self.on_attempt_reply(reply, sent, now),
+            State::RollingBack { id: rollback } if id == rollback => self.on_rollback_reply(&reply, now),
+            _ => self.wait.on_read(id, &reply, matches!(self.state, State::Waiting), now),
         }
     }
 }

@@ -2,14 +2,13 @@
 
 use std::{mem, time::Duration};
 
-use super::{Acquire, AcquireOutcome, State};
+use super::Acquire;
 use crate::{
     BackendError,
     op::{Op, Response},
-    proto::{Event, RequestId, StateMachine, Step},
+    proto::{Event, RequestId, StateMachine},
     sync::{Mutex, lock_ignoring_poison},
     time::Timestamp,
-    wait_queue::TicketView,
 };
 
 /// The largest number of attempts in one request. The operations of other callers wait behind it.
@@ -37,7 +36,7 @@ impl Together {
         }
         let Some((id, op, timeout)) = acquire.first_attempt(now) else { return false };
         self.timeout = if self.ids.is_empty() { timeout } else { timeout.min(self.timeout) };
-        self.is_contended = acquire.was_contended(now);
+        self.is_contended = acquire.is_contended;
         self.ids.push(id);
         self.ops.push(op);
         true
@@ -70,30 +69,3 @@ impl Together {
     }
 }
 
-impl Acquire {
-    /// Starts the acquisition, and returns its first request if that is a plain attempt to be sent now.
-    fn first_attempt(&mut self, now: Timestamp) -> Option<(RequestId, Op, Duration)> {
-        let is_head = self.ticket.as_ref().is_none_or(TicketView::is_head);
-        if !is_head || self.confirm.is_some() {
-            return None;
-        }
-        self.check_closed();
-        if matches!(self.state, State::New) {
-            self.start(now);
-        }
-        if self.is_entering() || !matches!(self.state, State::ReadyAt(at) if at <= now) {
-            return None;
-        }
-        let step = self.next_step(now);
-        self.record_due(&step, now);
-        match step {
-            Step::Send { id, op, timeout, .. } => Some((id, op, timeout)),
-            Step::Wait(_) | Step::Done(_) => None,
-        }
-    }
-
-    /// Returns whether the lock is granted, and the caller has yet to take it.
-    pub(super) const fn is_granted(&self) -> bool {
-        matches!(self.state, State::Finished(Some(AcquireOutcome::Granted(_))))
-    }
-}

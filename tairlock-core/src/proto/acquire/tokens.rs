@@ -1,27 +1,108 @@
-//! The tokens of an acquisition: the one in use, and those that may remain on a server.
+//! [`Tokens`]: the token that an acquisition uses, and those that it may have left on the server.
 
-use super::{Acquire, State};
-use crate::Token;
+use crate::{Token, time::Timestamp};
 
-impl Acquire {
-    /// Returns the tokens that may remain on a server without holding the lock. They must be released if this machine
-    /// is dropped now, or has finished.
-    #[must_use]
-    pub fn orphaned_tokens(&self) -> Vec<Token> {
-        let is_ambiguous = match self.state {
-            State::InFlight { .. } | State::RollbackDue | State::RollingBack { .. } => true,
-            _ if self.is_granted() => true,
-            _ => self.ambiguous_since.is_some() || self.is_in_server_queue(),
-        };
-        let own = (is_ambiguous && !self.transfer_place()).then(|| self.token.clone());
-        let abandoned = self.abandoned_tokens.iter().cloned();
-        abandoned.chain(own).chain(self.decline_transfer()).collect()
+/// The tokens of one acquisition.
+///
+/// A token is never used again once a release was sent for it. Otherwise: the release is late, the next attempt is granted, the
+/// release arrives and deletes the key, and another client gets the lock beside this one.
+#[derive(Debug)]
+pub(super) struct Tokens {
+    first: Token,
+    current: Token,
+    replaced: usize,
+    abandoned: Vec<Token>,
+    /// The send time of the first request with the current token whose effect is unknown.
+    ambiguous_since: Option<Timestamp>,
+    /// Whether the server has said that the current token is in its queue or holds the lock.
+    is_stored: bool,
+    /// Whether the current token may have been in the queue. Then "the key holds my token" may mean an offer, which ends after
+    /// 250 ms, so the token is never sent with a command that answers only that.
+    was_queued: bool,
+    /// The time until which an abandoned token may be what keeps the lock busy.
+    own_key_until: Timestamp,
+}
+
+impl Tokens {
+    pub(super) fn new(token: Token) -> Self {
+        Self {
+            first: token.clone(),
+            current: token,
+            replaced: 0,
+            abandoned: Vec::new(),
+            ambiguous_since: None,
+            is_stored: false,
+            was_queued: false,
+            own_key_until: Timestamp::default(),
+        }
     }
 
-    /// Changes the token, because some members have not acknowledged a release of the current one.
-    pub(super) fn rotate_token(&mut self) {
-        self.abandoned_tokens.push(self.token.clone());
-        self.token = self.first.derive(self.abandoned_tokens.len());
-        self.ambiguous_since = None;
+    pub(super) const fn current(&self) -> &Token {
+        &self.current
+    }
+
+    pub(super) const fn ambiguous_since(&self) -> Option<Timestamp> {
+        self.ambiguous_since
+    }
+
+    pub(super) const fn was_queued(&self) -> bool {
+        self.was_queued
+    }
+
+    /// Returns whether the server may have the current token.
+    pub(super) const fn may_remain(&self) -> bool {
+        self.is_stored || self.ambiguous_since.is_some()
+    }
+
+    /// Returns whether a request that was sent at `sent` may have met a key of this acquisition.
+    pub(super) fn may_have_blocked(&self, sent: Timestamp) -> bool {
+        sent < self.own_key_until
+    }
+
+    /// Records that the server has the token. `is_enter` is whether the request was *enter*.
+    pub(super) const fn record_stored(&mut self, is_enter: bool) {
+        self.is_stored = true;
+        self.was_queued |= is_enter;
+    }
+
+    /// Records that a request which was sent at `sent` may have stored the token, or may still do so.
+    pub(super) fn record_ambiguous(&mut self, is_enter: bool, sent: Timestamp) {
+        self.ambiguous_since.get_or_insert(sent);
+        self.was_queued |= is_enter;
+    }
+
+    /// Records that the server has removed the token, or that the lease manager will. An earlier request may still store it.
+    pub(super) const fn record_removed(&mut self) {
+        self.is_stored = false;
+    }
+
+    /// Records that the token belongs to a lease. A late request finds it stored, and shortens nothing.
+    pub(super) const fn record_grant(&mut self) {
+        (self.is_stored, self.ambiguous_since) = (false, None);
+    }
+
+    /// Goes on with another token. The current one is released in the end if the server may have it.
+    pub(super) fn replace(&mut self) {
+        if self.may_remain() {
+            self.abandoned.push(self.current.clone());
+        }
+        self.replaced += 1;
+        self.current = self.first.derive(self.replaced);
+        (self.ambiguous_since, self.is_stored, self.was_queued) = (None, false, false);
+    }
+
+    /// Replaces a token that may keep the lock busy `until` then.
+    pub(super) fn replace_blocking(&mut self, until: Timestamp) {
+        self.own_key_until = until;
+        self.replace();
+    }
+
+    /// Adds the token of another caller's lease, which must be released.
+    pub(super) fn abandon(&mut self, token: Token) {
+        self.abandoned.push(token);
+    }
+
+    pub(super) fn abandoned(&self) -> &[Token] {
+        &self.abandoned
     }
 }

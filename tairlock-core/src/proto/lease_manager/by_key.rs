@@ -10,13 +10,6 @@ impl<R: Clone> LeaseManager<R> {
         self.leases.iter().map(|(id, managed)| (*id, managed.lease.key().clone())).collect()
     }
 
-    /// Returns how many places in the local queue of `key` belong to holders. A caller that did not wait has none.
-    #[must_use]
-    pub fn holders_in_queue(&self, key: &Key) -> usize {
-        let with_ticket = self.leases.values().filter(|managed| managed.ticket.is_some());
-        with_ticket.filter(|managed| managed.lease.key() == key).count()
-    }
-
     /// Ends the lease of `key` as lost for `reason`. Returns whether there is such a lease.
     pub fn lose(&mut self, key: &Key, reason: LossReason) -> bool {
         let held = self.leases.iter().find(|(_, managed)| managed.lease.key() == key);

@@ -23,9 +23,6 @@ impl<R: Clone> LeaseManager<R> {
             return Err(Error::Lost { key: lease.key().clone(), reason });
         }
         let managed = self.remove(handle.id).ok_or(Error::Closed)?;
-        if let Some(ticket) = &managed.ticket {
-            ticket.record_detach();
-        }
         for in_flight in self.in_flight.values_mut() {
             if let InFlight::Renewals { of, .. } = in_flight {
                 of.iter_mut().for_each(|renewal| renewal.detach(handle.id));
@@ -35,7 +32,7 @@ impl<R: Clone> LeaseManager<R> {
         lease.record_release(Some(ReleaseOutcome::StillHeld), &mut self.notices);
         // The next local waiter finds the lock busy, and waits in the server's queue.
         lease.release_ticket(&mut self.notices);
-        let min = managed.retain_until.map(|until| until.since(now)).filter(|min| !min.is_zero());
+        let min = managed.plan.retain_until.map(|until| until.since(now)).filter(|min| !min.is_zero());
         Ok(lease.to_detached(managed.ttl, managed.renew, managed.confirm, min, now))
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     Confirm, Key, Token, Ttl, lease::Lease, options::HoldLimits, time::Timestamp,
-    wait_queue::Tenure,
+    keys::Tenure,
 };
 
 /// Identifies a lease at the lease manager.
@@ -10,12 +10,25 @@ use crate::{
 pub struct LeaseHandle {
     pub(super) id: u64,
     pub(super) ttl: Ttl,
-    /// The end of `min_hold`.
+    pub(super) plan: ReleasePlan,
+}
+
+/// How a token is released. Its grant decides that, and the others pass it on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct ReleasePlan {
+    /// Whether the token may have been in the server's queue, so that its release is *leave*.
+    pub(super) was_queued: bool,
+    /// Whether the release is sent twice, because an acquire may arrive after the first one.
+    pub(super) repeats: bool,
+    /// The end of `min_hold`: the key stays until then.
     pub(super) retain_until: Option<Timestamp>,
-    /// Whether an acquire may still be in flight, and arrive after the release.
-    pub(super) partial: bool,
-    /// Whether its release hands the lock over.
-    pub(super) hands_over: bool,
+}
+
+impl ReleasePlan {
+    /// Returns the plan for a lease that nobody has held to its end, and to which `min_hold` therefore does not apply.
+    pub(super) const fn at_once(self) -> Self {
+        Self { retain_until: None, ..self }
+    }
 }
 
 impl LeaseHandle {
@@ -56,18 +69,15 @@ pub struct GrantFacts {
     pub token: Token,
     /// The send time of the command that was granted: the lease is measured from it.
     pub sent: Timestamp,
-    /// The time from which `max_hold` counts. A lock that was handed over is held for a shorter time than its lease lasts.
+    /// The time from which `max_hold` counts. A lease that was transferred has begun earlier.
     pub held_since: Timestamp,
     /// The end of the lease's validity.
     pub valid_until: Timestamp,
     /// The fence, if one was issued.
     pub fence: Option<u64>,
-    /// Whether the release looks for waiters in the server's queue. Otherwise a plain release is enough, because the first
-    /// waiter tracks the key.
-    pub hands_over: bool,
-    /// Whether a command may arrive after the release, which is therefore sent once more: an acquire at members of a quorum that
-    /// have not replied, or a refresh of the place in the server's queue. The refresh would give a key that is retained for
-    /// `min_hold` its whole TTL.
+    /// Whether the token has been in the server's queue. Others probably wait then, so the release is one script.
+    pub was_queued: bool,
+    /// Whether members of a quorum have not replied. The acquire may arrive there after the release, which is therefore sent twice.
     pub partial: bool,
     /// The time for which this client has the lock, if another of its callers has transferred the lease.
     pub tenure: Option<Tenure>,

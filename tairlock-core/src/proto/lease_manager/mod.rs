@@ -25,7 +25,7 @@ use foldhash::HashMap;
 use node_queue::{NodeLookup, NodeQueue};
 use renewal::RenewalContext;
 use ticket::TicketObserver;
-use transfer::PendingTransfer;
+use grant::ReleasePlan;
 use watch::Watches;
 
 use super::{
@@ -36,7 +36,7 @@ use crate::{
     lease::{Lease, expiry::Timers, notice::Notices, observer::LeaseObserver},
     sync::Mutex,
     time::Timestamp,
-    wait_queue::{QueueSupport, Tenure, Ticket, TicketView},
+    keys::{Keys, QueueSupport, Tenure, Ticket},
 };
 
 /// The state machine behind all guards of one client. `R` is a driver's handle on a connection.
@@ -53,15 +53,14 @@ pub struct LeaseManager<R> {
     timers_of_tasks: Timers,
     /// `None` if there is one node only.
     node_lookup: Option<NodeLookup>,
-    /// Whether a release hands the lock over to the next waiter of the server's queue.
-    hands_over: bool,
+    /// The client's callers, whose tokens are released if they are overdue.
+    keys: Arc<Keys>,
+    has_queues: bool,
     leases: HashMap<u64, ManagedLease>,
     /// The number of renewed leases by TTL.
     ttls: BTreeMap<Ttl, usize>,
     pending: HashMap<u64, PendingRelease<R>>,
-    /// Leases that the next local waiter has yet to take.
-    transfers: HashMap<u64, PendingTransfer>,
-    /// The timers, by due time: at most one for each lease, pending release and transfer.
+    /// The timers, by due time: at most one for each lease and pending release.
     timers: BTreeSet<(Timestamp, u64)>,
     nodes: BTreeMap<Option<Address>, NodeQueue>,
     /// The releases that wait for a request on the connection of their acquire.
@@ -74,7 +73,7 @@ pub struct LeaseManager<R> {
     next: u64,
     /// The wake-up time that the driver received last.
     next_wakeup: Timestamp,
-    /// The earliest time at which a recent lease or transfer is or was due. The driver wakes up then even if it is over by
+    /// The earliest time at which a recent lease is or was due. The driver wakes up then even if it is over by
     /// then: those that follow are due later, and need no wake-up of their own.
     recent_due: Timestamp,
     /// Whether a reply arrived since the last wake-up time was set. A queue that waited for it may proceed.
@@ -89,13 +88,9 @@ struct ManagedLease {
     renew: bool,
     /// The replicas that must acknowledge a renewal before it counts.
     confirm: Option<Confirm>,
-    /// The end of `min_hold`.
-    retain_until: Option<Timestamp>,
-    partial: bool,
-    /// Whether its release looks for waiters in the server's queue.
-    hands_over: bool,
-    /// The place in the local queue, by which the lease is transferred.
-    ticket: Option<TicketView>,
+    plan: ReleasePlan,
+    /// A view of the place in the client's line, by which the lease is transferred.
+    ticket: Option<Ticket>,
     tenure: Tenure,
     /// Whether a renewal waits in a queue or is in flight.
     in_flight: bool,
@@ -115,10 +110,7 @@ struct PendingRelease<R> {
     resends: u8,
     /// The lease whose ticket is released when the release is acknowledged.
     lease: Option<Lease>,
-    /// The end of `min_hold`: the key stays until then.
-    retain_until: Option<Timestamp>,
-    /// Whether it looks for waiters in the server's queue.
-    hands_over: bool,
+    plan: ReleasePlan,
 }
 
 #[derive(Debug)]
@@ -148,11 +140,11 @@ impl<R: Clone> LeaseManager<R> {
             fence_retention: FenceRetention::DEFAULT,
             timers_of_tasks: Timers::default(),
             node_lookup: None,
-            hands_over: false,
+            keys: Arc::default(),
+            has_queues: false,
             leases: HashMap::default(),
             ttls: BTreeMap::new(),
             pending: HashMap::default(),
-            transfers: HashMap::default(),
             timers: BTreeSet::new(),
             nodes: BTreeMap::new(),
             orphans: VecDeque::new(),
@@ -183,10 +175,10 @@ impl<R: Clone> LeaseManager<R> {
         Self { node_lookup: Some(NodeLookup(Arc::new(lookup))), ..self }
     }
 
-    /// Sets whether released locks are handed over to the waiters of the server's queue. A quorum does not support it.
+    /// Sets the client's callers, which know whether the deployment has queues.
     #[must_use]
-    pub fn with_server_queue(self, support: QueueSupport) -> Self {
-        Self { hands_over: support != QueueSupport::None, ..self }
+    pub fn with_keys(self, keys: Arc<Keys>) -> Self {
+        Self { has_queues: keys.support() == QueueSupport::Full, keys, ..self }
     }
 
     /// Sets the timers for tasks that wait for the loss of a lease. Without them, a task learns of the end of its lease
@@ -214,9 +206,8 @@ impl<R: Clone> LeaseManager<R> {
     ) -> (Lease, LeaseHandle) {
         let Grant { key, ttl, renew, hold, confirm, facts } = grant;
         let GrantFacts { token, sent, held_since, valid_until, fence, .. } = facts;
-        let GrantFacts { hands_over, partial, tenure, .. } = facts;
-        let tenure = tenure.unwrap_or(Tenure { since: now, transfers: 0, last: 0 });
-        self.finish_transfer(tenure.last);
+        let GrantFacts { was_queued, partial, tenure, .. } = facts;
+        let tenure = tenure.unwrap_or(Tenure { since: now, transfers: 0 });
         let place = ticket.as_ref().map(Ticket::view);
         let limit = hold.max.map_or(Timestamp::NEVER, |max| held_since + max);
         let observer = TicketObserver { ticket: Mutex::new(ticket), observer };
@@ -229,19 +220,17 @@ impl<R: Clone> LeaseManager<R> {
         let id = self.id();
         let due = due.min(lease.valid_until());
         let retain_until = hold.min.map(|min| now + min);
-        let (in_flight, hands_over) = (false, self.hands_over && hands_over);
+        let plan = ReleasePlan { was_queued, repeats: partial, retain_until };
         let kept = lease.clone();
         let managed = ManagedLease {
             lease: kept,
             ttl,
             renew,
             confirm,
-            retain_until,
-            partial,
-            hands_over,
+            plan,
             ticket: place,
             tenure,
-            in_flight,
+            in_flight: false,
             renews_again: false,
             extensions: Extensions::default(),
             fence_due: now + self.fence_retention.renew_after(),
@@ -256,10 +245,9 @@ impl<R: Clone> LeaseManager<R> {
         if renew {
             *self.ttls.entry(ttl).or_default() += 1;
         }
-        let handle = LeaseHandle { id, ttl, retain_until, partial, hands_over };
+        let handle = LeaseHandle { id, ttl, plan };
         if self.closing {
-            // The caller never held the lock, and therefore `min_hold` does not apply.
-            self.release_in_background(&lease, LeaseHandle { retain_until: None, ..handle }, now);
+            self.release_in_background(&lease, LeaseHandle { plan: plan.at_once(), ..handle }, now);
         }
         (lease, handle)
     }
@@ -272,14 +260,14 @@ impl<R: Clone> LeaseManager<R> {
         min: Duration,
         now: Timestamp,
     ) -> LeaseHandle {
-        let retain_until = Some(now + min);
+        let plan = ReleasePlan { retain_until: Some(now + min), ..handle.plan };
         if let Some(managed) = self.leases.get_mut(&handle.id) {
-            managed.retain_until = retain_until;
+            managed.plan = plan;
         }
-        LeaseHandle { retain_until, ..handle }
+        LeaseHandle { plan, ..handle }
     }
 
-    /// Closes the manager: every lease is released. The machine is done when the last release is complete.
+    /// Closes the manager: every lease is released, and so is every token of a caller that waits. The machine is done when the last release is complete.
     pub fn close(&mut self, now: Timestamp) {
         (self.closing, self.watches) = (true, None);
         // No renewal is left that a silent node could delay, and the caller waits.
@@ -289,16 +277,12 @@ impl<R: Clone> LeaseManager<R> {
         held.sort_unstable();
         for id in held {
             let Some(managed) = self.remove(id) else { continue };
-            let ManagedLease { lease, ttl, retain_until, partial, hands_over, .. } = managed;
-            let handle = LeaseHandle { id, ttl, retain_until, partial, hands_over };
+            let ManagedLease { lease, ttl, plan, .. } = managed;
+            let handle = LeaseHandle { id, ttl, plan };
             lease.mark_closed();
             self.release_in_background(&lease, handle, now);
         }
-        let mut transfers: Vec<_> = self.transfers.keys().copied().collect();
-        transfers.sort_unstable();
-        for id in transfers {
-            self.end_transfer(id, now);
-        }
+        self.release_overdue(Timestamp::NEVER, now);
     }
 
     /// Returns whether the machine has something to do before the driver's wake-up: then the driver must be woken.
@@ -307,6 +291,7 @@ impl<R: Clone> LeaseManager<R> {
         self.has_progress
             || self.timers.first().is_some_and(|&(at, _)| at < self.next_wakeup)
             || self.watches.as_ref().is_some_and(|watches| watches.wakeup() < self.next_wakeup)
+            || self.keys.next_withdrawal() < self.next_wakeup
             || (self.closing && self.is_idle())
     }
 
@@ -338,8 +323,7 @@ impl<R: Clone> LeaseManager<R> {
     /// Returns whether there is no lease, no pending release and no request in flight.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        let has_none = self.leases.is_empty() && self.transfers.is_empty();
-        has_none && self.pending.is_empty() && self.in_flight.is_empty()
+        self.leases.is_empty() && self.pending.is_empty() && self.in_flight.is_empty()
     }
 
     fn id(&mut self) -> u64 {

@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
-use super::{InFlight, LeaseManager, PendingRelease, node_queue::LeaseChannel};
+use super::{InFlight, LeaseManager, PendingRelease, grant::ReleasePlan, node_queue::LeaseChannel};
 use crate::{
     BackendError, Key, LeaseState, LossReason, ReleaseOutcome, Token, Ttl,
+    keys::Withdrawn,
     lease::Lease,
     op::{Op, Renewal, Response, response_timeout},
     proto::{Address, LeaseHandle, OrphanedToken, Release, ReleaseReply, RequestId, Step},
@@ -36,11 +37,11 @@ impl<R: Clone> LeaseManager<R> {
         if self.remove(handle.id).is_some_and(|managed| self.transfer(&managed, now)) {
             lease.mark_transferred();
         }
-        let retain_until = self.retention(lease, handle, now);
+        let plan = self.plan_of(lease, handle, now);
         lease.mark_released(&mut self.notices);
         // A cancelled release comes here again, when the token is the next holder's.
         (!lease.is_transferred())
-            .then(|| release_op(lease.key(), lease.token(), retain_until, handle.hands_over, now))
+            .then(|| release_op(lease.key(), lease.token(), plan, self.has_queues, now))
     }
 
     /// Finishes a release. An ambiguous release is completed in the background.
@@ -66,30 +67,26 @@ impl<R: Clone> LeaseManager<R> {
         now: Timestamp,
     ) -> Result<ReleaseOutcome, BackendError> {
         let (reply, partial) = Response::split(reply);
+        let retain_until = handle.plan.retain_until;
         let release = match reply {
-            Ok(Response::Released | Response::HandedOver) => ReleaseOutcome::Released,
-            Ok(Response::KeyMissing) => ReleaseOutcome::Expired,
-            Ok(Response::HeldByOther) => ReleaseOutcome::HeldByOther,
-            Ok(Response::Retained) => {
-                lease.release_ticket(&mut self.notices);
-                let remaining = handle.retain_until.unwrap_or(now).since(now);
-                return Ok(ReleaseOutcome::Retained { remaining });
-            }
+            Ok(response) => release_outcome(&response, retain_until, now),
             Err(error) if !error.is_transient() && !error.is_ambiguous() => {
                 lease.release_ticket(&mut self.notices);
                 return Err(error);
             }
-            Ok(_) | Err(_) => {
-                self.release_in_background(lease, handle, now);
-                return Ok(ReleaseOutcome::Unknown);
-            }
+            Err(_) => ReleaseOutcome::Unknown,
         };
+        if release == ReleaseOutcome::Unknown {
+            self.release_in_background(lease, handle, now);
+            return Ok(release);
+        }
         lease.release_ticket(&mut self.notices);
-        if partial || handle.partial {
+        let repeats = handle.plan.repeats;
+        if (partial || repeats) && !matches!(release, ReleaseOutcome::Retained { .. }) {
             // The lock is free. The release is sent again to members that have not replied, or that may have
             // received the acquire after the release.
             let pause = if partial { self.limit / 4 } else { self.limit };
-            self.release_again(lease, handle.ttl, partial && handle.partial, pause, now);
+            self.release_again(lease, handle.ttl, partial && repeats, pause, now);
         }
         Ok(release)
     }
@@ -99,7 +96,7 @@ impl<R: Clone> LeaseManager<R> {
     pub fn owns(&self, token: &Token) -> bool {
         self.leases.values().any(|managed| managed.lease.token() == token)
             || self.pending.values().any(|release| release.orphan.token == *token)
-            || self.transfers.values().any(|transfer| transfer.token == *token)
+            || self.keys.has_lease(token)
     }
 
     /// Records that this client force-released the key of `token`: the holder's lease is lost at once. Returns whether
@@ -111,43 +108,49 @@ impl<R: Clone> LeaseManager<R> {
             managed.lease.mark_lost(LossReason::KeyMissing, &mut self.notices);
             managed.lease.release_ticket(&mut self.notices);
         }
-        self.withdraw_transfer(token);
+        self.keys.withdraw_lease(token);
         known
     }
 
     /// Releases the lock of a guard that was dropped, or whose release was cancelled.
     pub fn release_in_background(&mut self, lease: &Lease, handle: LeaseHandle, now: Timestamp) {
         let handle = handle.with_renewal_ttl(lease);
-        let retain_until = self.retention(lease, handle, now);
+        let plan = self.plan_of(lease, handle, now);
         if self.begin_release(lease, handle, now).is_none() {
             lease.release_ticket(&mut self.notices);
             return lease.record_release(Some(ReleaseOutcome::Released), &mut self.notices);
         }
-        let LeaseHandle { ttl, partial, hands_over, .. } = handle;
-        self.queue_release(lease, ttl, retain_until, partial, hands_over, now);
+        self.queue_release(lease, handle.ttl, plan, now);
     }
 
     /// Releases the token of an acquire that was cancelled or failed, if the token may remain on the server.
     pub fn release_orphan(&mut self, orphan: OrphanedToken<R>, now: Timestamp) {
         // The token may wait in the server's queue.
-        self.enqueue(orphan, None, None, self.hands_over, now);
+        let plan = ReleasePlan { was_queued: self.has_queues, ..ReleasePlan::default() };
+        self.enqueue(orphan, None, plan, now);
     }
 
-    /// Queues the release of `lease`, which then frees its ticket. With `resends`, the release is sent twice.
+    /// Releases the tokens of the callers whose deadlines are not after `until`.
+    pub(super) fn release_overdue(&mut self, until: Timestamp, now: Timestamp) {
+        for Withdrawn { key, token, ttl, is_in_flight } in self.keys.withdraw_overdue(until) {
+            let (expires_at, resend) = (now + ttl.as_duration(), is_in_flight);
+            self.release_orphan(OrphanedToken { key, token, expires_at, channel: None, resend }, now);
+        }
+    }
+
+    /// Queues the release of `lease`, which then frees its ticket.
     pub(super) fn queue_release(
         &mut self,
         lease: &Lease,
         ttl: Ttl,
-        retain_until: Option<Timestamp>,
-        resends: bool,
-        hands_over: bool,
+        plan: ReleasePlan,
         now: Timestamp,
     ) {
         let (key, token) = (lease.key().clone(), lease.token().clone());
-        let until = (now + ttl.as_duration()).max(retain_until.unwrap_or_default());
+        let until = (now + ttl.as_duration()).max(plan.retain_until.unwrap_or_default());
         let orphan =
-            OrphanedToken { key, token, expires_at: until, channel: None, resend: resends };
-        self.enqueue(orphan, Some(lease.clone()), retain_until, hands_over, now);
+            OrphanedToken { key, token, expires_at: until, channel: None, resend: plan.repeats };
+        self.enqueue(orphan, Some(lease.clone()), plan, now);
     }
 
     /// Queues another release of a token on a quorum, whose first release may not have reached all members. With `resend`, it
@@ -165,33 +168,32 @@ impl<R: Clone> LeaseManager<R> {
         let (key, token) = (lease.key().clone(), lease.token().clone());
         let expires_at = now + ttl.as_duration();
         let orphan = OrphanedToken { key, token, expires_at, channel: None, resend };
-        self.enqueue(orphan, None, None, false, now + pause);
+        self.enqueue(orphan, None, ReleasePlan::default(), now + pause);
     }
 
     fn enqueue(
         &mut self,
         orphan: OrphanedToken<R>,
         lease: Option<Lease>,
-        retain_until: Option<Timestamp>,
-        hands_over: bool,
+        plan: ReleasePlan,
         due: Timestamp,
     ) {
         let id = self.id();
         let resends = u8::from(orphan.resend);
-        let release = PendingRelease { orphan, resends, lease, retain_until, hands_over };
+        let release = PendingRelease { orphan, resends, lease, plan };
         self.pending.insert(id, release);
         self.timers.insert((due, id));
     }
 
     /// Queues a pending release that is due.
     pub(super) fn enqueue_release(&mut self, id: u64) {
-        let Some(PendingRelease { orphan, retain_until, .. }) = self.pending.get(&id) else {
+        let Some(PendingRelease { orphan, plan, .. }) = self.pending.get(&id) else {
             return;
         };
         if orphan.channel.is_some() {
             return self.orphans.push_back(id);
         }
-        let (key, is_retained) = (orphan.key.clone(), retain_until.is_some());
+        let (key, is_retained) = (orphan.key.clone(), plan.retain_until.is_some());
         let queue = self.queue_of(&key);
         if is_retained { &mut queue.retentions } else { &mut queue.releases }.push_back(id);
     }
@@ -206,7 +208,7 @@ impl<R: Clone> LeaseManager<R> {
         {
             let Some(release) = self.pending.get(&id) else { continue };
             let Some(channel) = release.orphan.channel.clone() else { continue };
-            let op = release.op(now);
+            let op = release.op(self.has_queues, now);
             self.orphans_in_flight += 1;
             let request = RequestId(self.id());
             self.in_flight.insert(request, InFlight::Orphan(id));
@@ -228,7 +230,7 @@ impl<R: Clone> LeaseManager<R> {
         {
             match self.pending.get(&id) {
                 Some(release) if now < release.orphan.expires_at => {
-                    ops.push(release.op(now));
+                    ops.push(release.op(self.has_queues, now));
                     ids.push(id);
                 }
                 // The key has expired while its release waited.
@@ -274,7 +276,7 @@ impl<R: Clone> LeaseManager<R> {
             Err(error) if error.is_transient() || error.is_ambiguous() => Some(now + limit / 4),
             Err(_) => None,
         };
-        let retain_until = release.retain_until;
+        let retain_until = release.plan.retain_until;
         if let (Err(error), Some(lease)) = (&reply, &release.lease)
             && error.is_ambiguous()
         {
@@ -284,7 +286,7 @@ impl<R: Clone> LeaseManager<R> {
             && let Some(lease) = release.lease.take()
         {
             lease.record_release(
-                reply.as_ref().ok().map(|response| release_result(response, retain_until, now)),
+                reply.as_ref().ok().map(|response| release_outcome(response, retain_until, now)),
                 &mut self.notices,
             );
             lease.release_ticket(&mut self.notices);
@@ -303,55 +305,46 @@ impl<R: Clone> LeaseManager<R> {
         }
     }
 
-    /// Returns the end of the key's retention, if any. A lost lease has none, because another client may hold the lock.
-    fn retention(
-        &mut self,
-        lease: &Lease,
-        handle: LeaseHandle,
-        now: Timestamp,
-    ) -> Option<Timestamp> {
-        let is_lost = matches!(lease.update(now, &mut self.notices), LeaseState::Lost(_));
-        handle.retain_until.filter(|_| !is_lost)
+    /// Returns the plan of a lease's release. A lost lease is not retained, because another client may hold the lock.
+    fn plan_of(&mut self, lease: &Lease, handle: LeaseHandle, now: Timestamp) -> ReleasePlan {
+        match lease.update(now, &mut self.notices) {
+            LeaseState::Lost(_) => handle.plan.at_once(),
+            _ => handle.plan,
+        }
     }
 }
 
 impl<R> PendingRelease<R> {
-    fn op(&self, now: Timestamp) -> Op {
-        release_op(&self.orphan.key, &self.orphan.token, self.retain_until, self.hands_over, now)
+    fn op(&self, has_queues: bool, now: Timestamp) -> Op {
+        release_op(&self.orphan.key, &self.orphan.token, self.plan, has_queues, now)
     }
 }
 
-/// Returns the outcome of a background release.
-fn release_result(
+/// Returns what the response to a release means.
+fn release_outcome(
     response: &Response,
     retain_until: Option<Timestamp>,
     now: Timestamp,
 ) -> ReleaseOutcome {
     match response {
-        Response::Released | Response::HandedOver => ReleaseOutcome::Released,
+        Response::Released => ReleaseOutcome::Released,
         Response::KeyMissing => ReleaseOutcome::Expired,
         Response::HeldByOther => ReleaseOutcome::HeldByOther,
         Response::Retained => {
             ReleaseOutcome::Retained { remaining: retain_until.unwrap_or(now).since(now) }
         }
-        Response::Partial(response) => release_result(response, retain_until, now),
+        Response::Partial(response) => release_outcome(response, retain_until, now),
         _ => ReleaseOutcome::Unknown,
     }
 }
 
-/// Returns the operation that releases `token`, at once or at the end of `min_hold`. With `hands_over`, the next waiter of
-/// the server's queue receives the lock.
-fn release_op(
-    key: &Key,
-    token: &Token,
-    retain_until: Option<Timestamp>,
-    hands_over: bool,
-    now: Timestamp,
-) -> Op {
+/// Returns the operation that releases `token`, at once or at the end of `min_hold`. Only *leave* tells the first waiter of the
+/// earlier end of a key that is retained.
+fn release_op(key: &Key, token: &Token, plan: ReleasePlan, has_queues: bool, now: Timestamp) -> Op {
     let (key, token) = (key.clone(), token.clone());
-    let left = retain_until.map(|until| until.since(now)).filter(|left| *left >= MIN_RETENTION);
+    let left = plan.retain_until.map(|until| until.since(now)).filter(|left| *left >= MIN_RETENTION);
     match left.map(Ttl::ceil) {
-        retain if hands_over => Op::Leave { key, token, retain },
+        retain if plan.was_queued || (retain.is_some() && has_queues) => Op::Leave { key, token, retain },
         Some(ttl) => Op::Retain(Renewal { key, token, ttl, lease: None }),
         None => Op::Release { key, token },
     }

@@ -1,6 +1,6 @@
 //! The renewals of leases: the batch that is due, its request, and its replies.
 
-use super::{InFlight, LeaseManager, ManagedLease, node_queue::LeaseChannel};
+use super::{InFlight, LeaseManager, ManagedLease, grant::ReleasePlan, node_queue::LeaseChannel};
 use crate::{
     BackendError, BackendErrorKind, Confirm, FenceRetention, Ttl,
     key::slot::fence_key,
@@ -23,8 +23,7 @@ pub(super) struct RenewalContext {
     id: u64,
     lease: Lease,
     ttl: Ttl,
-    /// The end of `min_hold`.
-    retain_until: Option<Timestamp>,
+    plan: ReleasePlan,
     /// Whether another client may have the lease by now, so that the reply means nothing here.
     is_detached: bool,
 }
@@ -48,8 +47,8 @@ impl<R: Clone> LeaseManager<R> {
                     || (reason == LossReason::Unreachable && managed.confirm.is_some()) =>
             {
                 if let Some(managed) = self.remove(id) {
-                    let ManagedLease { lease, ttl, partial, hands_over, .. } = managed;
-                    self.queue_release(&lease, ttl, None, partial, hands_over, now);
+                    let ManagedLease { lease, ttl, plan, .. } = managed;
+                    self.queue_release(&lease, ttl, plan.at_once(), now);
                 }
                 false
             }
@@ -117,7 +116,7 @@ impl<R: Clone> LeaseManager<R> {
                 managed.fence_due = now + self.fence_retention.renew_after();
                 fences.extend(fence_renewal(&managed.lease, managed.ttl, self.fence_retention));
             }
-            let ManagedLease { ref lease, ttl, retain_until, .. } = *managed;
+            let ManagedLease { ref lease, ttl, plan, .. } = *managed;
             timeout = response_timeout(timeout, ttl);
             let resolved = managed.confirm.map(|confirm| confirm.resolve(ttl));
             confirm = confirm
@@ -132,7 +131,7 @@ impl<R: Clone> LeaseManager<R> {
                 id,
                 lease: lease.clone(),
                 ttl,
-                retain_until,
+                plan,
                 is_detached: false,
             });
             lease.mark_renewing(ttl);
@@ -152,7 +151,7 @@ impl<R: Clone> LeaseManager<R> {
 
     pub(super) fn renewed(
         &mut self,
-        RenewalContext { id, lease, ttl, retain_until, is_detached }: RenewalContext,
+        RenewalContext { id, lease, ttl, plan, is_detached }: RenewalContext,
         reply: Result<Response, BackendError>,
         sent: Timestamp,
         now: Timestamp,
@@ -161,7 +160,7 @@ impl<R: Clone> LeaseManager<R> {
         let has_no_quorum =
             reply.as_ref().is_err_and(|error| error.kind() == BackendErrorKind::NoQuorum);
         let Some(managed) = self.leases.get_mut(&id) else {
-            let is_retained = retain_until.is_some()
+            let is_retained = plan.retain_until.is_some()
                 && lease.update(now, &mut self.notices) == LeaseState::Released
                 && !matches!(reply, Ok(Response::KeyMissing | Response::HeldByOther));
             // The renewal may have followed the release, and then it has replaced the rest of `min_hold` by the TTL.
@@ -169,7 +168,7 @@ impl<R: Clone> LeaseManager<R> {
             if is_detached {
                 // Another client may hold the lock with a token of its own.
             } else if is_retained {
-                self.queue_release(&lease, ttl, retain_until, reply.is_err(), self.hands_over, now);
+                self.queue_release(&lease, ttl, ReleasePlan { repeats: reply.is_err(), ..plan }, now);
             } else if is_partial || has_no_quorum {
                 // A re-acquired member may have received the release before the acquire.
                 self.release_again(&lease, ttl, false, self.limit / 4, now);
@@ -193,9 +192,9 @@ impl<R: Clone> LeaseManager<R> {
                     self.schedule(id, due);
                 } else {
                     // Confirmed too late: the holder was notified of the loss, and the key must not remain.
-                    let (partial, hands_over) = (managed.partial, managed.hands_over);
+                    let plan = managed.plan.at_once();
                     self.remove(id);
-                    self.queue_release(&lease, ttl, None, partial, hands_over, now);
+                    self.queue_release(&lease, ttl, plan, now);
                 }
             }
             Ok(Response::KeyMissing) => {

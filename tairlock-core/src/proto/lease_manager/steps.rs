@@ -33,9 +33,7 @@ impl<R: Clone> LeaseManager<R> {
                 continue;
             }
             self.timers.pop_first();
-            if !self.end_transfer(id, now) {
-                self.enqueue_release(id);
-            }
+            self.enqueue_release(id);
         }
     }
 
@@ -68,6 +66,9 @@ impl<R: Clone> StateMachine for LeaseManager<R> {
 
     fn poll(&mut self, now: Timestamp) -> Step<(), LeaseChannel<R>> {
         self.collect_watches(now);
+        if self.keys.next_withdrawal() <= now {
+            self.release_overdue(now, now);
+        }
         self.collect(now);
         if let Some(step) = self.next_request(now).or_else(|| self.read_watched(now)) {
             return step;
@@ -83,7 +84,8 @@ impl<R: Clone> StateMachine for LeaseManager<R> {
             self.recent_due = Timestamp::NEVER;
         }
         let watch = self.watches.as_ref().map(Watches::wakeup);
-        self.next_wakeup = rests.chain(timer).chain(watch).fold(self.recent_due, Timestamp::min);
+        let latest = self.recent_due.min(self.keys.next_withdrawal());
+        self.next_wakeup = rests.chain(timer).chain(watch).fold(latest, Timestamp::min);
         self.has_progress = false;
         Step::Wait(self.next_wakeup)
     }

@@ -1,4 +1,4 @@
-//! The wait-queue ticket of a lease: it leaves the queue when the next waiter may acquire the lock.
+//! The ticket of a lease: it leaves the line when the next waiter may acquire the lock.
 
 use std::{any::Any, time::Duration};
 
@@ -6,7 +6,7 @@ use crate::{
     BackendError, Key, LossReason, ReleaseOutcome,
     lease::observer::LeaseObserver,
     sync::{Mutex, lock_ignoring_poison},
-    wait_queue::Ticket,
+    keys::Ticket,
 };
 
 /// The observer of a lease, with the lease's ticket.

@@ -27,10 +27,10 @@ struct Keys {
 }
 
 impl WatchedKeys {
-    /// Returns the event that a change notifies. The driver of the lease manager waits for it.
+    /// Creates an empty set, whose changes notify `wake`.
     #[must_use]
-    pub const fn wake(&self) -> &Arc<Event> {
-        &self.wake
+    pub fn new(wake: Arc<Event>) -> Self {
+        Self { keys: Mutex::default(), wake }
     }
 
     /// Records that `key` may have changed. Only watched keys count.

@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     key::slot::slot,
     op::{PubSubChannel, QueueEntry},
-    wait_queue::Notification,
+    keys::Notification,
 };
 
 fn moving() -> BackendError {

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     election::LeaderState,
-    wait_queue::{KeyObserver, WaitQueue},
+    keys::{KeyObserver, WaitQueue},
 };
 
 /// An observer, and the server that it reads.

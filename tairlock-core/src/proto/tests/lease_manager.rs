@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    Lease, LeaseState, LossReason, ReleaseOutcome, options::HoldLimits, wait_queue::Ticket,
+    Lease, LeaseState, LossReason, ReleaseOutcome, options::HoldLimits, keys::Ticket,
 };
 
 pub(super) struct Leases {

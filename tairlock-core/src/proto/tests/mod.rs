@@ -36,7 +36,7 @@ use crate::{
     memory::Store,
     op::{ConfirmedOp, Renewal},
     options::LockOptions,
-    wait_queue::{QueueSupport, Ticket, WaitQueue},
+    keys::{QueueSupport, Ticket, WaitQueue},
 };
 
 const LIMIT: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use crate::{
     Lease, LeaseState,
     op::{PubSubChannel, QueueEvent, QueueMessage, WaiterId},
     options::HoldLimits,
-    wait_queue::TicketView,
+    keys::TicketView,
 };
 
 /// A client whose server has a queue, with the lock's holder and a waiter behind it.

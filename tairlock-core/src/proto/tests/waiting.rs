@@ -7,7 +7,7 @@ use super::{
 use crate::{
     Error,
     token::permits::Permits,
-    wait_queue::{LeaseTerms, QueuePlace},
+    keys::{LeaseTerms, QueuePlace},
 };
 
 /// Returns a machine that found the lock busy at `at(0)`, and whose query found the TTL `left`.
@@ -81,8 +81,8 @@ fn streak_pauses_only_for_waiters_outside_a_queue() {
     let reader = plain.clone().with_permits(Permits::READ);
     for (options, channel, support, is_subscribed, pauses) in [
         (&plain, None, QueueSupport::Full, false, true),
-        (&plain, Some(channel()), QueueSupport::Unknown, false, true),
-        (&plain, Some(channel()), QueueSupport::Unknown, true, false),
+        (&plain, Some(channel()), QueueSupport::Full, false, true),
+        (&plain, Some(channel()), QueueSupport::Full, true, false),
         (&plain, Some(channel()), QueueSupport::Full, false, false),
         (&reader, None, QueueSupport::None, false, false),
         (&poller, None, QueueSupport::None, false, false),

@@ -35,7 +35,6 @@ use crate::{
     time::Timestamp,
     token::random::SplitMix64,
     value::{CachedValue, Change, ValueRequest},
-    wait_queue::WaitQueue,
 };
 
 /// The state machine of one update.
@@ -273,7 +272,7 @@ impl Progress {
                 let Some(outcome) = queue.apply(caller, generation, change, is_last, waker) else {
                     if now.since(since) >= TURN {
                         // Others were faster, and would be so again.
-                        self.turn = WaitQueue::max_delay(self.terms.timeout);
+                        self.turn = max_delay(self.terms.timeout);
                     }
                     return Advance::Retry;
                 };
@@ -353,7 +352,7 @@ impl Progress {
         let is_last = self.attempts + 1 == self.max_attempts;
         if is_last {
             // A thread that is descheduled for a millisecond must not lose its last attempt to its own client.
-            self.turn = WaitQueue::max_delay(self.terms.timeout);
+            self.turn = max_delay(self.terms.timeout);
         }
         match queue.take_turn(caller, self.turn, is_last, now, waker) {
             Ok(WorkingBytes { bytes, generation }) => {
@@ -382,4 +381,9 @@ impl fmt::Debug for Update {
             .field("state", &self.progress.state)
             .finish_non_exhaustive()
     }
+}
+
+/// Returns how long an update with this time limit leaves to those ahead of it after they should have acted.
+fn max_delay(limit: Duration) -> Duration {
+    (limit / 4).clamp(Duration::from_millis(1), Duration::from_millis(500))
 }

@@ -16,7 +16,7 @@ use tairlock_core::{
     redis::{address_of, connect_error, with_address},
     sync::lock_ignoring_poison,
     time,
-    wait_queue::QueueSupport,
+    keys::QueueSupport,
 };
 
 use super::{
@@ -256,7 +256,7 @@ impl Connection for ClusterConnection {
     }
 
     fn queue_support(&self) -> QueueSupport {
-        QueueSupport::Unknown
+        QueueSupport::Full
     }
 
     fn node_of(&self, key: &Key) -> Option<Address> {

@@ -17,7 +17,7 @@ use tairlock_core::{
     doctor::Examination,
     op::{Op, Response},
     sync::lock_ignoring_poison,
-    wait_queue::QueueSupport,
+    keys::QueueSupport,
 };
 
 use super::{

@@ -7,7 +7,7 @@ use tairlock_core::{
     doctor::Examination,
     op::{Op, PubSubChannel, Response},
     proto::{Address, Failovers, OnInvalidation, RedirectObstacle, Redirects},
-    wait_queue::QueueSupport,
+    keys::QueueSupport,
 };
 
 use super::connector::Connector;

@@ -20,7 +20,7 @@ use tairlock_core::{
     op::{Op, Response},
     redis::{connect_error, unused_key},
     sync::lock_ignoring_poison,
-    wait_queue::QueueSupport,
+    keys::QueueSupport,
 };
 
 use super::{reconnect_epoch::ReconnectEpoch, session::Session};

@@ -23,7 +23,7 @@ use tairlock_core::{
     redis::{address_of, connect_error, with_address},
     sync::lock_ignoring_poison,
     time,
-    wait_queue::QueueSupport,
+    keys::QueueSupport,
 };
 
 use super::{
@@ -253,7 +253,7 @@ impl Backend for ClusterBackend {
     }
 
     fn queue_support(&self) -> QueueSupport {
-        QueueSupport::Unknown
+        QueueSupport::Full
     }
 
     fn node_of(&self, key: &Key) -> Option<Address> {

@@ -7,7 +7,7 @@ use tairlock_core::{
     doctor::Examination,
     op::PubSubChannel,
     proto::{Address, OnInvalidation, Redirects},
-    wait_queue::QueueSupport,
+    keys::QueueSupport,
 };
 
 use super::ClusterBackend;

@@ -33,7 +33,7 @@ use tairlock_core::{
     redis::{InvalidationSubscriber, SentinelWatch, command_error},
     sync::lock_ignoring_poison,
     time::{self, Timestamp},
-    wait_queue::QueueSupport,
+    keys::QueueSupport,
 };
 
 use super::{Backend, Connection, ConnectionRole, SharedConnection};

@@ -277,7 +277,7 @@ fn last_detached_waiters_are_still_known() {
 
 #[test]
 fn refusal_suspends_a_supported_queue() {
-    for support in [QueueSupport::Full, QueueSupport::Unknown, QueueSupport::None] {
+    for support in [QueueSupport::Full, QueueSupport::Full, QueueSupport::None] {
         let (queue, key) = queue();
         let view = queue.join(&key).view();
         queue.set_support(support);

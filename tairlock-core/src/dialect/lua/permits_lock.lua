@@ -1,0 +1,102 @@
+-- A lock with permits as a `lock` of the queue: a hash. Its field `state` has the kind of the lock with all its permits, the
+-- number of permits in use, and `next_end`, the time at which to look for leases that have ended. Each other field is a
+-- holder's token, with its permits and the end of its lease.
+
+-- Looking for ended leases reads all holders, at about 3 microseconds each. This pause for each holder leaves the server 98 %
+-- of its time, however many holders there are and however often a lease or an offer ends.
+local SCAN_PAUSE = 200
+
+local function state_text(lock)
+  return lock.kind .. ' ' .. to_text(lock.capacity) .. ' ' .. to_text(lock.used) .. ' ' .. to_text(lock.next_end)
+end
+
+local function save(lock)
+  if lock.used == 0 then redis.call('DEL', KEYS[1]) else redis.call('HSET', KEYS[1], 'state', state_text(lock)) end
+end
+
+local function has_no_permit_left(lock)
+  return lock.used >= lock.capacity
+end
+
+local function has_permits_for(lock, waiter)
+  return lock.used + waiter.count <= lock.capacity
+end
+
+-- Stores a lease and the state in one command, so that no error leaves permits uncounted. The key outlives every lease.
+local function store_lease(lock, token, count, ends)
+  local is_only = lock.used == 0
+  if is_only then
+    lock.next_end = ends
+  elseif ends < lock.next_end then
+    local holders = tonumber(redis.pcall('HLEN', KEYS[1])) or 0
+    lock.next_end = math.min(lock.next_end, math.max(ends, lock.now + holders * SCAN_PAUSE))
+  end
+  lock.used = lock.used + count
+  redis.call('HSET', KEYS[1], 'state', state_text(lock), token, to_text(count) .. ' ' .. to_text(ends))
+  local ttl = math.ceil((ends - lock.now) / 1000)
+  if is_only or redis.call('PTTL', KEYS[1]) < ttl then redis.call('PEXPIRE', KEYS[1], to_text(ttl)) end
+end
+
+local function store_permits(lock, waiter)
+  store_lease(lock, waiter.token, waiter.count, lock.now + waiter.ttl * 1000)
+end
+
+-- Removes the caller's lease, `lock.own`. The state counts its permits until it is stored.
+local function remove_own(lock, token)
+  redis.call('HDEL', KEYS[1], token)
+  lock.used = lock.used - lock.own.count
+end
+
+-- Removes the holders whose leases have ended. Returns `unreadable`, before any write, if it cannot parse one.
+local function remove_ended(lock)
+  local fields, ended = redis.call('HGETALL', KEYS[1]), {}
+  local used, next_end = 0, math.huge
+  for i = 1, #fields, 2 do
+    if fields[i] ~= 'state' then
+      local count, ends = string.match(fields[i + 1], lease_pattern)
+      if not count then return unreadable end
+      if tonumber(ends) > lock.now then
+        used, next_end = used + count, math.min(next_end, tonumber(ends))
+      else
+        ended[#ended + 1] = fields[i]
+      end
+    end
+  end
+  lock.used, lock.next_end = used, math.max(next_end, lock.now + (#fields / 2 - #ended) * SCAN_PAUSE)
+  -- A full server refuses a script whose first write needs memory.
+  redis.call('HDEL', KEYS[1], '-')
+  for i = 1, #ended do redis.call('HDEL', KEYS[1], ended[i]) end
+  save(lock)
+end
+
+-- Reads the lock, and the lease of `token` as `lock.own`. A lock that nobody holds has no kind and no permits.
+-- Returns nil and the reply if the key holds something else.
+local function permits_lock(token)
+  local values = redis.pcall('HMGET', KEYS[1], 'state', token)
+  if values.err and not is_wrong_type(values) then return nil, values end
+  if values.err then return nil, {'kind', redis.call('TYPE', KEYS[1]).ok} end
+  local lock = {
+    now = server_time(), capacity = 0, used = 0,
+    has_permits = true, is_full = has_no_permit_left, fits = has_permits_for, grant = store_permits,
+  }
+  if not values[1] then
+    if redis.call('EXISTS', KEYS[1]) == 1 then return nil, {'kind', 'hash'} end
+    return lock
+  end
+  local kind, capacity, used, next_end = string.match(values[1], '^(%a+) (%d+) (%d+) (%d+)$')
+  local count, ends = string.match(values[2] or '', lease_pattern)
+  if kind ~= 'semaphore' and kind ~= 'rw' or values[2] and not count then return nil, unreadable end
+  lock.kind, lock.capacity, lock.used, lock.next_end = kind, tonumber(capacity), tonumber(used), tonumber(next_end)
+  local is_due = lock.now >= lock.next_end
+  if is_due and remove_ended(lock) then return nil, unreadable end
+  lock.own = count and {count = tonumber(count), ends = tonumber(ends)}
+  if lock.own and lock.own.ends <= lock.now then
+    if not is_due then
+      remove_own(lock, token)
+      save(lock)
+    end
+    lock.own = nil
+  end
+  if lock.used == 0 then lock.kind, lock.capacity = nil, 0 end
+  return lock
+end

@@ -1,0 +1,369 @@
+//! [`KeyQueue`]: the callers of one key in one client.
+//!
+//! A caller in the line is `Behind`, then `Head` once it is the first that has not been passed, then `Holder` until its release
+//! is answered. Callers that want permits, that only poll or that do not wait are `Independent`, and leave with their grant.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use foldhash::HashMap;
+
+use super::{
+    GRACE,
+    signal::{Signal, Wakeups},
+    transfer::LeaseTerms,
+};
+use crate::{BackendError, op::WaiterId, time::Timestamp};
+
+/// The interval at which a caller far back in the line looks whether those ahead still act.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The number of a client's waiters for permits that keep their entries alive. The others keep their time of arrival, and enter
+/// again when they move up, so that idle waiters cost the server no more than these.
+const ACTIVE_WAITERS: usize = 8;
+
+/// The number of waiters for permits among which a grant looks for resting ones.
+const MAX_SEARCHED: usize = 256;
+
+/// The place of a waiter among those of its client in the server's queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rank {
+    /// No other is served before it. Without hints, it polls for all.
+    First,
+    /// It refreshes its entry.
+    Active,
+    /// It lets its entry lapse.
+    Resting,
+}
+
+/// What the callers ahead have learned of the server since a caller joined the line.
+#[derive(Clone, Debug)]
+pub(crate) enum LineOutcome {
+    /// The lock was held.
+    Busy,
+    /// The last request failed.
+    Failed(BackendError),
+    /// No response has come.
+    Silent,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Role {
+    /// With the terms on which it takes over the lease of the holder ahead.
+    Behind(Option<LeaseTerms>),
+    Head,
+    /// With the time of its grant, if it stood in no queue, and so owes gaps to other clients.
+    Holder(Option<Timestamp>),
+    Independent,
+}
+
+#[derive(Debug)]
+struct Caller {
+    signal: Arc<Signal>,
+    role: Role,
+    /// The time by which it acts again, if its future is polled.
+    due: Timestamp,
+    is_in_flight: bool,
+    /// The time at which a caller behind found it due. It is passed if it has not acted [`GRACE`] later. So a blocked executor,
+    /// which makes all callers late, changes no order.
+    suspected_since: Option<Timestamp>,
+    /// Whether the callers behind no longer wait for it.
+    is_passed: bool,
+    responses_at_join: u64,
+    waiter: Option<WaiterId>,
+    /// Its time of arrival on the server, if it waits for permits.
+    arrival: Option<u64>,
+    /// The time from which it would miss an offer, unless another caller wakes it.
+    rests_from: Timestamp,
+}
+
+impl Caller {
+    const fn holds_up_line(&self) -> bool {
+        !matches!(self.role, Role::Independent) && !self.is_passed
+    }
+
+    /// A holder is always due: its key may be gone, and the next caller must not be the last to queue on the server.
+    fn is_due(&self, now: Timestamp) -> bool {
+        matches!(self.role, Role::Holder(_))
+            || self.due <= now
+            || (!self.is_in_flight && self.signal.has_news())
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct KeyQueue {
+    /// By their numbers, which is the order of arrival.
+    callers: BTreeMap<u64, Box<Caller>>,
+    by_waiter: HashMap<WaiterId, u64>,
+    /// The callers that the next invalidation concerns.
+    watchers: BTreeSet<u64>,
+    /// The waiters for permits, in the order of the server's queue.
+    for_permits: BTreeSet<(u64, u64)>,
+    /// The line's time of arrival on the server. Each head enters with it, until one gets the lock. Otherwise no caller of a busy
+    /// client would reach the front of a queue that is longer than its wait.
+    arrival: Option<u64>,
+    /// The number of responses to these callers, and the error of the last request if it failed.
+    responses: u64,
+    error: Option<BackendError>,
+}
+
+impl KeyQueue {
+    pub(super) fn join(&mut self, signal: Arc<Signal>, is_independent: bool) {
+        let caller = Caller {
+            role: if is_independent { Role::Independent } else { Role::Behind(None) },
+            due: Timestamp::default(),
+            is_in_flight: false,
+            suspected_since: None,
+            is_passed: false,
+            responses_at_join: self.responses,
+            waiter: None,
+            arrival: None,
+            rests_from: Timestamp::NEVER,
+            signal,
+        };
+        self.callers.insert(caller.signal.number(), Box::new(caller));
+    }
+
+    /// Removes a caller, and wakes the one that must act in its place.
+    pub(super) fn leave(&mut self, number: u64, wakeups: &mut Wakeups) {
+        let Some(caller) = self.callers.remove(&number) else { return };
+        self.watchers.remove(&number);
+        caller.waiter.inspect(|waiter| _ = self.by_waiter.remove(waiter));
+        caller.arrival.inspect(|&arrival| _ = self.for_permits.remove(&(arrival, number)));
+        if caller.role == Role::Independent {
+            return;
+        }
+        match (caller.role, self.first_in_line()) {
+            (_, Some(next)) if matches!(next.role, Role::Behind(_)) => wakeups.hint(&next.signal),
+            (Role::Holder(_), Some(next)) if next.role == Role::Head => wakeups.hint(&next.signal),
+            _ => {}
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.callers.is_empty()
+    }
+
+    pub(super) fn waiting(&self) -> usize {
+        self.callers.values().filter(|caller| !matches!(caller.role, Role::Holder(_))).count()
+    }
+
+    pub(super) const fn arrival(&self) -> Option<u64> {
+        self.arrival
+    }
+
+    fn first_in_line(&self) -> Option<&Caller> {
+        self.callers.values().find(|caller| caller.holds_up_line()).map(Box::as_ref)
+    }
+
+    pub(super) fn is_behind(&self, number: u64) -> bool {
+        self.callers.get(&number).is_some_and(|caller| matches!(caller.role, Role::Behind(_)))
+    }
+
+    /// Returns whether another caller of the line goes on when this one leaves.
+    pub(super) fn has_successor(&self, number: u64) -> bool {
+        let mut behind = self.callers.range(number + 1..);
+        behind.any(|(_, caller)| caller.holds_up_line() && matches!(caller.role, Role::Behind(_)))
+    }
+
+    /// Records that a caller has acted, and acts again by `due`.
+    pub(super) fn set_due(&mut self, number: u64, due: Timestamp, is_in_flight: bool) {
+        if let Some(caller) = self.callers.get_mut(&number) {
+            (caller.due, caller.is_in_flight) = (due, is_in_flight);
+            (caller.suspected_since, caller.is_passed) = (None, false);
+        }
+    }
+
+    /// Lets a caller ask the server if nobody holds it up. Otherwise returns the time at which it must look again; until then it
+    /// takes over a lease on the terms `wants`.
+    pub(super) fn take_turn(
+        &mut self,
+        number: u64,
+        wants: Option<LeaseTerms>,
+        now: Timestamp,
+        wakeups: &mut Wakeups,
+    ) -> Result<(), Timestamp> {
+        if !self.is_behind(number) {
+            return Ok(());
+        }
+        let check_at = self.pass_overdue(number, now, wakeups);
+        self.set_due(number, check_at.unwrap_or(now), false);
+        if let Some(caller) = self.callers.get_mut(&number) {
+            caller.role = if check_at.is_some() { Role::Behind(wants) } else { Role::Head };
+        }
+        check_at.map_or(Ok(()), Err)
+    }
+
+    /// Passes the callers at the front that are overdue. Returns the time of the next check; `None` if nobody is left ahead.
+    fn pass_overdue(
+        &mut self,
+        number: u64,
+        now: Timestamp,
+        wakeups: &mut Wakeups,
+    ) -> Option<Timestamp> {
+        let (mut has_passed, mut is_held_up, mut on_time) = (false, false, 0);
+        let ahead = self.callers.range_mut(..number).map(|(_, caller)| caller);
+        for caller in ahead.filter(|caller| caller.holds_up_line()) {
+            let is_suspect = on_time == 0 && caller.is_due(now);
+            if !is_suspect {
+                on_time += 1;
+            } else if now >= *caller.suspected_since.get_or_insert(now) + GRACE && !is_held_up {
+                (caller.is_passed, has_passed) = (true, true);
+                continue;
+            }
+            if has_passed && !is_held_up {
+                wakeups.hint(&caller.signal);
+            }
+            is_held_up = true;
+            if on_time > 1 {
+                return Some(now + CHECK_INTERVAL);
+            }
+        }
+        is_held_up.then_some(now + GRACE)
+    }
+
+    /// Ends the time in which a caller takes over a lease, and returns what those ahead have learned.
+    pub(super) fn stop_waiting(&mut self, number: u64) -> LineOutcome {
+        let Some(caller) = self.callers.get_mut(&number) else { return LineOutcome::Silent };
+        caller.role = Role::Behind(None);
+        let has_response = self.responses > caller.responses_at_join;
+        let is_held = |first: &Caller| matches!(first.role, Role::Holder(_));
+        match &self.error {
+            Some(error) => LineOutcome::Failed(error.clone()),
+            None if has_response || self.first_in_line().is_some_and(is_held) => LineOutcome::Busy,
+            None => LineOutcome::Silent,
+        }
+    }
+
+    /// Records the outcome of a request, for the callers behind.
+    pub(super) fn record_outcome(&mut self, error: Option<&BackendError>) {
+        self.responses += u64::from(error.is_none());
+        self.error = error.cloned();
+    }
+
+    /// Records a caller's time of arrival in the server's queue.
+    pub(super) fn record_arrival(&mut self, number: u64, arrival: u64) {
+        let Some(caller) = self.callers.get_mut(&number) else { return };
+        if caller.role != Role::Independent {
+            self.arrival.get_or_insert(arrival);
+        } else if caller.arrival.replace(arrival).is_none() {
+            self.for_permits.insert((arrival, number));
+        }
+    }
+
+    /// Returns the rank of a waiter. Those whose futures are not polled do not count.
+    pub(super) fn rank(&self, number: u64, now: Timestamp) -> Rank {
+        let Some(arrival) = self.callers.get(&number).and_then(|caller| caller.arrival) else {
+            return Rank::First;
+        };
+        let ahead = self.for_permits.range(..(arrival, number));
+        let ahead = ahead.filter_map(|(_, number)| self.callers.get(number));
+        match ahead.filter(|caller| now < caller.due + GRACE).take(ACTIVE_WAITERS).count() {
+            0 => Rank::First,
+            ACTIVE_WAITERS => Rank::Resting,
+            _ => Rank::Active,
+        }
+    }
+
+    pub(super) fn set_rest(&mut self, number: u64, rests_from: Timestamp) {
+        if let Some(caller) = self.callers.get_mut(&number) {
+            caller.rests_from = rests_from;
+        }
+    }
+
+    /// Wakes the first `count` waiters for permits that would miss an offer at `now`.
+    fn wake_resting(&mut self, mut count: usize, now: Timestamp, wakeups: &mut Wakeups) {
+        for (_, number) in self.for_permits.iter().take(MAX_SEARCHED) {
+            let Some(caller) = self.callers.get_mut(number) else { continue };
+            if count > 0 && caller.rests_from <= now {
+                (caller.rests_from, count) = (Timestamp::NEVER, count - 1);
+                wakeups.hint(&caller.signal);
+            }
+        }
+    }
+
+    /// Wakes the first waiter for permits.
+    pub(super) fn wake_first_for_permits(&self, wakeups: &mut Wakeups) {
+        let first = self.for_permits.first().and_then(|(_, number)| self.callers.get(number));
+        first.inspect(|caller| wakeups.hint(&caller.signal));
+    }
+
+    /// Records a grant. `polled_at` is its time if the caller stood in no queue.
+    pub(super) fn record_grant(
+        &mut self,
+        number: u64,
+        polled_at: Option<Timestamp>,
+        now: Timestamp,
+        wakeups: &mut Wakeups,
+    ) {
+        self.record_outcome(None);
+        let Some(caller) = self.callers.get_mut(&number) else { return };
+        if caller.role != Role::Independent {
+            (caller.role, caller.suspected_since, caller.is_passed) =
+                (Role::Holder(polled_at), None, false);
+            self.arrival = None;
+            self.watchers.remove(&number);
+            return;
+        }
+        let has_waited = caller.arrival.is_some();
+        self.leave(number, wakeups);
+        if has_waited {
+            // More permits may be free. As each of these wakes further ones, a thousand readers are in after ten round trips.
+            self.wake_resting(2, now, wakeups);
+        }
+    }
+
+    /// Returns the time of a holder's grant, if it stood in no queue.
+    pub(super) fn polled_at(&self, number: u64) -> Option<Timestamp> {
+        match self.callers.get(&number)?.role {
+            Role::Holder(polled_at) => polled_at,
+            _ => None,
+        }
+    }
+
+    /// Returns the next caller in the line if it takes over the lease of `holder`, which has these `terms`.
+    pub(super) fn successor(&self, holder: u64, terms: LeaseTerms) -> Option<u64> {
+        if !matches!(self.callers.get(&holder)?.role, Role::Holder(_)) {
+            return None;
+        }
+        let mut others = self.callers.iter().filter(|(number, _)| **number != holder);
+        let (number, next) = others.find(|(_, caller)| caller.holds_up_line())?;
+        (next.role == Role::Behind(Some(terms))).then_some(*number)
+    }
+
+    /// Sets the ID under which a caller receives hints.
+    pub(super) fn set_waiter(&mut self, number: u64, waiter: WaiterId) {
+        let Some(caller) = self.callers.get_mut(&number) else { return };
+        caller.waiter.replace(waiter).inspect(|earlier| _ = self.by_waiter.remove(earlier));
+        self.by_waiter.insert(waiter, number);
+    }
+
+    pub(super) fn hint(&self, waiter: WaiterId, wakeups: &mut Wakeups) {
+        let caller = self.by_waiter.get(&waiter).and_then(|number| self.callers.get(number));
+        caller.inspect(|caller| wakeups.hint(&caller.signal));
+    }
+
+    pub(super) fn watch(&mut self, number: u64) {
+        self.watchers.insert(number);
+    }
+
+    /// Tells the callers that watch the key of its change. The server forgets them with it.
+    pub(super) fn on_changed(&mut self, wakeups: &mut Wakeups) {
+        let watchers = std::mem::take(&mut self.watchers);
+        let watchers = watchers.iter().filter_map(|number| self.callers.get(number));
+        watchers.for_each(|caller| wakeups.change(&caller.signal));
+    }
+
+    /// Tells the callers that ask the server that they may have missed a change, or have another channel.
+    pub(super) fn on_listener_changed(&self, wakeups: &mut Wakeups) {
+        let asks = |caller: &&Caller| matches!(caller.role, Role::Head | Role::Independent);
+        self.callers.values().map(Box::as_ref).filter(asks).for_each(|it| wakeups.change(&it.signal));
+    }
+
+    pub(super) fn wake_all(&self, wakeups: &mut Wakeups) {
+        self.callers.values().for_each(|caller| wakeups.hint(&caller.signal));
+    }
+}
