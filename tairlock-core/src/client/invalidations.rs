@@ -7,11 +7,11 @@ use std::{
 
 use crate::{
     BackendError, BackendErrorKind, Key,
+    keys::Keys,
     op::PubSubChannel,
     proto::{Invalidation, ListenerAccess, ListenerState, WatchedKeys},
     sync::{Mutex, lock_ignoring_poison},
     time::Timestamp,
-    keys::Keys,
 };
 
 /// The state of a client's listener, the callers that its invalidations notify, and the watched leases. `C` is a
@@ -95,7 +95,9 @@ impl<C: Clone> Invalidations<C> {
                 self.keys.on_all_changed();
             }
             Invalidation::Subscribed => self.keys.set_channel(Some(self.channel.clone())),
-            Invalidation::SlotSubscribed(slot) => self.keys.set_slot_channel(slot, Some(self.channel.clone())),
+            Invalidation::SlotSubscribed(slot) => {
+                self.keys.set_slot_channel(slot, Some(self.channel.clone()))
+            }
             Invalidation::SlotUnsubscribed(slot) => self.keys.set_slot_channel(slot, None),
             Invalidation::Message(message) => self.keys.on_hint(message),
             Invalidation::Disconnected => self.on_disconnected(generation, now),

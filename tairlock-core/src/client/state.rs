@@ -8,11 +8,11 @@ use std::sync::{
 use super::config::ClientOptions;
 use crate::{
     Confirm, Error, FenceRetention, Key, Label, Token,
+    keys::Keys,
     options::{LockOptions, Timeouts},
     process::ForkDetector,
     proto::{Acquire, ValueCache},
     time::Clock,
-    keys::Keys,
 };
 
 /// The state of a client that its locks, values and guards share.

@@ -9,10 +9,10 @@ use super::{
 };
 use crate::{
     BackendError, BackendErrorKind, CommandSet, ConfigError, Key,
+    keys::{Notification, Ticket, WaitQueue},
     options::Timeouts,
     proto::{Invalidation, ListenerAccess},
     time::Timestamp,
-    keys::{Notification, Ticket, WaitQueue},
 };
 
 const NOW: Timestamp = Timestamp::from_nanos(1 << 40);

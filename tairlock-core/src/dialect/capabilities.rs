@@ -100,7 +100,11 @@ impl OpKind {
     pub(super) const fn has_hints(self) -> bool {
         matches!(
             self,
-            Self::Enter | Self::Leave | Self::AcquirePermits | Self::ReleasePermits | Self::ResizePermits
+            Self::Enter
+                | Self::Leave
+                | Self::AcquirePermits
+                | Self::ReleasePermits
+                | Self::ResizePermits
         )
     }
 

@@ -1,8 +1,8 @@
 //! [`Exchange`]: one operation on one connection, through as many round trips as its encodings need.
 
 use super::{
-    Batch, Capabilities, Command, Decoded, Encoding, OpArgs, OpKind, OpParams, Reply, asking, hints,
-    inspect, permits,
+    Batch, Capabilities, Command, Decoded, Encoding, OpArgs, OpKind, OpParams, Reply, asking,
+    hints, inspect, permits,
 };
 use crate::{
     BackendError, Token,
@@ -361,9 +361,7 @@ impl SubExchange {
                 self.index += 1;
                 self.encoding = *encoding;
             }
-            None if self.is_leave() => {
-                self.release_without_queue(capabilities)
-            }
+            None if self.is_leave() => self.release_without_queue(capabilities),
             None => {
                 let first = self.refused.take().unwrap_or(error);
                 self.fail(first);

@@ -14,25 +14,68 @@ use crate::{
     token::permits::Permits,
 };
 
-static ACQUIRE_SCRIPT: LuaScript = lua_script!("hints.lua", "next_fence.lua", "queue.lua", "permits_record.lua", "permits_lock.lua", "permits_enter.lua");
-static ACQUIRE_SCRIPT_WITHOUT_HINTS: LuaScript = lua_script!("no_hints.lua", "next_fence.lua", "queue.lua", "permits_record.lua", "permits_lock.lua", "permits_enter.lua");
-static RELEASE_SCRIPT: LuaScript = lua_script!("hints.lua", "next_fence.lua", "queue.lua", "permits_record.lua", "permits_lock.lua", "permits_leave.lua");
-static RELEASE_SCRIPT_WITHOUT_HINTS: LuaScript = lua_script!("no_hints.lua", "next_fence.lua", "queue.lua", "permits_record.lua", "permits_lock.lua", "permits_leave.lua");
-static RESIZE_SCRIPT: LuaScript = lua_script!("hints.lua", "next_fence.lua", "queue.lua", "permits_record.lua", "permits_lock.lua", "permits_resize.lua");
-static RESIZE_SCRIPT_WITHOUT_HINTS: LuaScript = lua_script!("no_hints.lua", "next_fence.lua", "queue.lua", "permits_record.lua", "permits_lock.lua", "permits_resize.lua");
+static ACQUIRE_SCRIPT: LuaScript = lua_script!(
+    "hints.lua",
+    "next_fence.lua",
+    "queue.lua",
+    "permits_record.lua",
+    "permits_lock.lua",
+    "permits_enter.lua"
+);
+static ACQUIRE_SCRIPT_WITHOUT_HINTS: LuaScript = lua_script!(
+    "no_hints.lua",
+    "next_fence.lua",
+    "queue.lua",
+    "permits_record.lua",
+    "permits_lock.lua",
+    "permits_enter.lua"
+);
+static RELEASE_SCRIPT: LuaScript = lua_script!(
+    "hints.lua",
+    "next_fence.lua",
+    "queue.lua",
+    "permits_record.lua",
+    "permits_lock.lua",
+    "permits_leave.lua"
+);
+static RELEASE_SCRIPT_WITHOUT_HINTS: LuaScript = lua_script!(
+    "no_hints.lua",
+    "next_fence.lua",
+    "queue.lua",
+    "permits_record.lua",
+    "permits_lock.lua",
+    "permits_leave.lua"
+);
+static RESIZE_SCRIPT: LuaScript = lua_script!(
+    "hints.lua",
+    "next_fence.lua",
+    "queue.lua",
+    "permits_record.lua",
+    "permits_lock.lua",
+    "permits_resize.lua"
+);
+static RESIZE_SCRIPT_WITHOUT_HINTS: LuaScript = lua_script!(
+    "no_hints.lua",
+    "next_fence.lua",
+    "queue.lua",
+    "permits_record.lua",
+    "permits_lock.lua",
+    "permits_resize.lua"
+);
 static RENEW_SCRIPT: LuaScript = lua_script!("permits_record.lua", "permits_renew.lua");
 static RESUME_SCRIPT: LuaScript = lua_script!("permits_record.lua", "permits_resume.lua");
-static HOLDERS_SCRIPT: LuaScript =
-    lua_script!("permits_record.lua", "permits_inspect.lua");
+static HOLDERS_SCRIPT: LuaScript = lua_script!("permits_record.lua", "permits_inspect.lua");
 
 /// Acquires permits, or joins the queue.
-pub(super) static ACQUIRE: ScriptEncoding = queue_encoding!(ACQUIRE_SCRIPT, with_entry, queue::on_entered);
+pub(super) static ACQUIRE: ScriptEncoding =
+    queue_encoding!(ACQUIRE_SCRIPT, with_entry, queue::on_entered);
 pub(super) static ACQUIRE_WITHOUT_HINTS: ScriptEncoding = ScriptEncoding {
     is_without_hints: true,
     ..queue_encoding!(ACQUIRE_SCRIPT_WITHOUT_HINTS, with_entry, queue::on_entered)
 };
 /// Gives permits back, or leaves the queue, and offers what is free.
-pub(super) static RELEASE: ScriptEncoding = queue_encoding!(RELEASE_SCRIPT, queue::with_departure, queue::on_left);
+pub(super) static RELEASE: ScriptEncoding =
+    queue_encoding!(RELEASE_SCRIPT, queue::with_departure, queue::on_left);
 pub(super) static RELEASE_WITHOUT_HINTS: ScriptEncoding = ScriptEncoding {
     is_without_hints: true,
     ..queue_encoding!(RELEASE_SCRIPT_WITHOUT_HINTS, queue::with_departure, queue::on_left)

@@ -29,7 +29,10 @@ static LEAVE_SCRIPT_WITHOUT_HINTS: LuaScript =
 macro_rules! queue_encoding {
     ($script:ident, $arguments:expr, $decode:expr) => {
         script_encoding!(
-            |params, form| $arguments($crate::dialect::queue::script(&$script, form, &params.key), params),
+            |params, form| $arguments(
+                $crate::dialect::queue::script(&$script, form, &params.key),
+                params
+            ),
             $decode
         )
     };

@@ -40,7 +40,12 @@ impl KeyHistory {
 
     /// Returns the time until which a caller without a queue leaves the lock to others. `jitter` is below 2 ms. Where others
     /// have queues, a release serves them, and they need no long gap.
-    pub(crate) fn gap_until(&self, has_queues: bool, jitter: Duration, now: Timestamp) -> Timestamp {
+    pub(crate) fn gap_until(
+        &self,
+        has_queues: bool,
+        jitter: Duration,
+        now: Timestamp,
+    ) -> Timestamp {
         if self.long_run >= LONG_RUN && !has_queues {
             self.released_at + LONG_GAP
         } else if self.short_run >= SHORT_RUN || self.is_contended(now) {

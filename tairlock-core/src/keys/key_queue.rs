@@ -360,7 +360,11 @@ impl KeyQueue {
     /// Tells the callers that ask the server that they may have missed a change, or have another channel.
     pub(super) fn on_listener_changed(&self, wakeups: &mut Wakeups) {
         let asks = |caller: &&Caller| matches!(caller.role, Role::Head | Role::Independent);
-        self.callers.values().map(Box::as_ref).filter(asks).for_each(|it| wakeups.change(&it.signal));
+        self.callers
+            .values()
+            .map(Box::as_ref)
+            .filter(asks)
+            .for_each(|it| wakeups.change(&it.signal));
     }
 
     pub(super) fn wake_all(&self, wakeups: &mut Wakeups) {

@@ -26,11 +26,7 @@ use event_listener::Event;
 use foldhash::HashMap;
 
 use self::{
-    history::Histories,
-    key_queue::KeyQueue,
-    observers::Observers,
-    signal::Wakeups,
-    stakes::Stakes,
+    history::Histories, key_queue::KeyQueue, observers::Observers, signal::Wakeups, stakes::Stakes,
     subscriptions::Subscriptions,
 };
 pub(crate) use self::{

@@ -47,7 +47,13 @@ impl Stakes {
     }
 
     /// Leaves `lease` to a caller that stands behind its holder, and so has no token on the server.
-    pub(super) fn park(&mut self, caller: u64, key: Key, lease: LeaseTransfer, deadline: Timestamp) {
+    pub(super) fn park(
+        &mut self,
+        caller: u64,
+        key: Key,
+        lease: LeaseTransfer,
+        deadline: Timestamp,
+    ) {
         let (token, ttl) = (lease.token.clone(), lease.terms.ttl);
         let token = Withdrawn { key, token, ttl, is_in_flight: false };
         let parked = Stake { token, deadline, lease: Some(lease), is_withdrawn: false };

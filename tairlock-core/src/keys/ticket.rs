@@ -68,7 +68,8 @@ impl Ticket {
     /// Joins the callers of the lock. Those that wait for a plain lock, and do not just poll, stand in its line.
     pub(crate) fn new(keys: &Arc<Keys>, options: &LockOptions) -> Self {
         let (key, has_permits) = (options.key.clone(), options.permits.is_some());
-        let is_independent = has_permits || options.poll_interval.is_some() || options.wait.is_zero();
+        let is_independent =
+            has_permits || options.poll_interval.is_some() || options.wait.is_zero();
         let signal = keys.change(|table, _| {
             table.count += 1;
             let signal = Signal::new(table.count);
@@ -80,7 +81,8 @@ impl Ticket {
 
     /// Returns a ticket for the same place that does not keep it.
     pub(crate) fn view(&self) -> Self {
-        let (keys, key, signal) = (Arc::clone(&self.keys), self.key.clone(), Arc::clone(&self.signal));
+        let (keys, key, signal) =
+            (Arc::clone(&self.keys), self.key.clone(), Arc::clone(&self.signal));
         Self { keys, key, signal, has_permits: self.has_permits, is_owner: false }
     }
 
@@ -167,7 +169,11 @@ impl Ticket {
             match stake {
                 Some((token, ttl)) => {
                     let (key, token) = (self.key.clone(), token.clone());
-                    table.stakes.set(number, Withdrawn { key, token, ttl, is_in_flight }, due + GRACE);
+                    table.stakes.set(
+                        number,
+                        Withdrawn { key, token, ttl, is_in_flight },
+                        due + GRACE,
+                    );
                     wakes_worker = self.keys.expect_withdrawal(due + GRACE);
                 }
                 None => table.stakes.remove(number),
@@ -243,7 +249,11 @@ impl Ticket {
 
     /// Records the end of the caller's hold, and leaves its lease to the next caller until a deadline, if there is one that wants
     /// it. Returns whether there is. Nobody is woken before this ticket is dropped.
-    pub(crate) fn end_hold(&self, lease: Option<(LeaseTransfer, Timestamp)>, now: Timestamp) -> bool {
+    pub(crate) fn end_hold(
+        &self,
+        lease: Option<(LeaseTransfer, Timestamp)>,
+        now: Timestamp,
+    ) -> bool {
         self.change(|table, number, _| {
             let Some(queue) = table.queues.get(&self.key) else { return false };
             if let Some(granted_at) = queue.polled_at(number) {

@@ -75,14 +75,7 @@ impl Store {
     }
 
     /// Stores the last fence, and the token that it is issued to.
-    fn put_fence(
-        &mut self,
-        key: &Key,
-        token: &Token,
-        kept: Duration,
-        fence: u64,
-        now: Timestamp,
-    ) {
+    fn put_fence(&mut self, key: &Key, token: &Token, kept: Duration, fence: u64, now: Timestamp) {
         let value = Value::Token(encode_record(fence, token));
         self.keys.insert(fence_key(key), Entry { value, expires: now + kept });
     }

@@ -76,7 +76,8 @@ impl Store {
         };
         let kind = self.kind(key, now)?.unwrap_or(wanted);
         // A holder keeps its permits when their number changes.
-        let Some(&(held, end)) = self.holders(key, now).and_then(|all| all.leases.get(token)) else {
+        let Some(&(held, end)) = self.holders(key, now).and_then(|all| all.leases.get(token))
+        else {
             let is_accepted = kind == wanted || (*adopts_permits && kind.name() == wanted.name());
             if !is_accepted || kind.capacity() < count {
                 return Ok(Response::OtherKind(kind));
@@ -91,7 +92,13 @@ impl Store {
         let fence = self.fence_for(entry, true, false, now)?;
         // A late claim may follow an extension or a downgrade, so it neither shortens the lease nor raises its permits.
         self.remove_lease(key, token, now);
-        self.put_permits(key, kind, (token, count.min(held)), end.max(now + ttl.as_duration()), now);
+        self.put_permits(
+            key,
+            kind,
+            (token, count.min(held)),
+            end.max(now + ttl.as_duration()),
+            now,
+        );
         if count < held {
             self.hand_over(key, kind, None, now);
         }

@@ -13,7 +13,8 @@ pub use claim::Claim;
 pub(crate) use permits::PermitsOp;
 pub(crate) use queue::invalid_queue;
 pub use queue::{
-    EnterMode, MAX_OFFER, MIN_OFFER, PubSubChannel, QueueEntry, QueueMessage, REFRESH_INTERVAL, WaiterId,
+    EnterMode, MAX_OFFER, MIN_OFFER, PubSubChannel, QueueEntry, QueueMessage, REFRESH_INTERVAL,
+    WaiterId,
 };
 pub use response::{KeyState, PermitHolder, PermitHolders, Response};
 

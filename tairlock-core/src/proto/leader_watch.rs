@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use super::{Channel, Event, RequestId, StateMachine, Step, listener::REFUSED_PAUSE};
 use crate::{
-    BackendError, BackendErrorKind, Token, election::LeaderState, time::Timestamp,
-    keys::KeyObserver,
+    BackendError, BackendErrorKind, Token, election::LeaderState, keys::KeyObserver,
+    time::Timestamp,
 };
 
 /// The interval of the reads without invalidations.

@@ -27,11 +27,7 @@ pub mod value;
 
 use std::time::Duration;
 
-pub use acquire::{
-    Acquire,
-    outcome::AcquireOutcome,
-    together::Together,
-};
+pub use acquire::{Acquire, outcome::AcquireOutcome, together::Together};
 pub use backoff::Backoff;
 pub use cluster::{
     ClusterRequest, NodeRequest,

@@ -72,9 +72,7 @@ pub(super) fn commands(op: &Op) -> Vec<Command> {
         | Op::QueryTtl { .. }
         | Op::WaitReplicas { .. } => return Vec::new(),
         Op::Acquire { .. } | Op::AcquireFenced { .. } | Op::Enter(_) => Operation::Acquire,
-        Op::Leave { .. } | Op::Release { .. } | Op::Retain(_) => {
-            Operation::Release
-        }
+        Op::Leave { .. } | Op::Release { .. } | Op::Retain(_) => Operation::Release,
         Op::Inspect(_) => Operation::Inspect,
         Op::ForceRelease(_) => Operation::ForceRelease,
         Op::Resume { .. } => Operation::Resume,

@@ -4,10 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use tairlock_core::{
     doctor::Examination,
+    keys::QueueSupport,
     memory::{ChannelSubscription, SharedStore, Subscription},
     op::{Op, PubSubChannel, Response},
     proto::{Invalidation, OnInvalidation},
-    keys::QueueSupport,
 };
 
 use super::{Backend, Connection, SharedConnection, Subscribe};

@@ -12,9 +12,9 @@ use std::{fmt::Debug, sync::Arc, time::Duration};
 
 use tairlock_core::{
     doctor::Examination,
+    keys::QueueSupport,
     op::{Op, PubSubChannel, Response},
     proto::{Address, OnInvalidation},
-    keys::QueueSupport,
 };
 
 use crate::{BackendError, BackendErrorKind, Confirm, Key};

@@ -5,8 +5,8 @@ use std::{fmt, sync::Arc};
 use tairlock_core::{
     client::{config::ClientOptions, state::ClientState},
     doctor::Examination,
-    options::WaitMode,
     keys::QueueSupport,
+    options::WaitMode,
 };
 
 use crate::{
@@ -33,15 +33,11 @@ impl Inner {
         let Backend { commands, background, confirm: confirm_connection, tracking } = backend;
         let can_confirm = confirm_connection.is_some();
         state.keys.set_support(commands.queue_support());
-        let listener = tracking.filter(|_| wait_mode == WaitMode::Push).map(|tracking| {
-            Listener::new(tracking, Arc::clone(&state.keys), clock.clone())
-        });
-        let lease_worker = LeaseWorker::new(
-            background,
-            confirm_connection,
-            listener.clone(),
-            &state,
-        );
+        let listener = tracking
+            .filter(|_| wait_mode == WaitMode::Push)
+            .map(|tracking| Listener::new(tracking, Arc::clone(&state.keys), clock.clone()));
+        let lease_worker =
+            LeaseWorker::new(background, confirm_connection, listener.clone(), &state);
         Self { commands, lease_worker, listener, state, can_confirm }
     }
 

@@ -5,10 +5,10 @@ use std::{fmt, sync::Arc, thread, time::Duration};
 
 use tairlock_core::{
     client::invalidations::Invalidations,
+    keys::Keys,
     op::{Op, Response},
     proto::{ListenerAccess, OnInvalidation, WatchedKeys},
     time::Clock,
-    keys::Keys,
 };
 
 use crate::{
@@ -25,11 +25,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    pub(crate) fn new(
-        tracking: Arc<dyn Subscribe>,
-        keys: Arc<Keys>,
-        clock: Clock,
-    ) -> Arc<Self> {
+    pub(crate) fn new(tracking: Arc<dyn Subscribe>, keys: Arc<Keys>, clock: Clock) -> Arc<Self> {
         let invalidations = Invalidations::new(keys);
         Arc::new(Self { tracking, invalidations, clock })
     }
@@ -77,7 +73,9 @@ impl Listener {
                 listener.invalidations.on_invalidation(generation, invalidation, now);
             }
         });
-        match Arc::clone(&self.tracking).subscribe(self.invalidations.channel().clone(), on_invalidation) {
+        match Arc::clone(&self.tracking)
+            .subscribe(self.invalidations.channel().clone(), on_invalidation)
+        {
             Ok(connection) => self.invalidations.on_connected(generation, connection),
             Err(error) => self.invalidations.on_connect_failed(generation, error, self.clock.now()),
         }

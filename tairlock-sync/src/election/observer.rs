@@ -9,10 +9,10 @@ use std::{
 use event_listener::EventListener;
 use tairlock_core::{
     client::invalidations::no_listener,
+    keys::KeyObserver,
     op::{Op, Response},
     proto::{self, Channel, LeaderWatch, StateMachine},
     sync::lock_ignoring_poison,
-    keys::KeyObserver,
 };
 
 use super::Election;

@@ -3,13 +3,13 @@
 use std::{cell::Cell, sync::Arc, time::Duration};
 
 use tairlock_core::{
+    keys::Ticket,
     lease::outcome::shared_outcome,
     macro_support::reentrancy::HeldLease,
     op::Op,
     options::LockOptions,
     proto::{DropStreak, Grant, LeaseHandle, Release, ReleaseBatch, ReleaseReply, StateMachine},
     telemetry::LeaseTelemetry,
-    keys::Ticket,
 };
 
 use crate::{

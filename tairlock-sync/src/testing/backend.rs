@@ -5,11 +5,11 @@ use std::{fmt, sync::Arc, time::Duration};
 use event_listener::Event;
 use tairlock_core::{
     doctor::Examination,
+    keys::QueueSupport,
     op::{Op, PubSubChannel, Response},
     proto::OnInvalidation,
     testing::{Delivery, TestServer},
     time::Clock,
-    keys::QueueSupport,
 };
 
 use crate::{

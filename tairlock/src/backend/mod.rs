@@ -21,10 +21,10 @@ use std::{
 use tairlock_core::client::attempt::AttemptOutcome;
 use tairlock_core::{
     doctor::Examination,
+    keys::QueueSupport,
     op::{Op, PubSubChannel, Response},
     proto::{Address, OnInvalidation},
     time,
-    keys::QueueSupport,
 };
 
 use crate::{BackendError, BackendErrorKind, Confirm, Key, runtime::BoxFuture};

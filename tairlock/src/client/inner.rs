@@ -5,8 +5,8 @@ use std::{fmt, sync::Arc};
 use tairlock_core::{
     client::{config::ClientOptions, state::ClientState},
     doctor::Examination,
-    options::WaitMode,
     keys::QueueSupport,
+    options::WaitMode,
 };
 
 use crate::{
@@ -28,14 +28,9 @@ impl Inner {
         let (wait_mode, seed, clock) = (options.wait_mode, options.seed(), options.clock.clone());
         let state = ClientState::new(options, seed);
         state.keys.set_support(backend.queue_support());
-        let listener = (wait_mode == WaitMode::Push).then(|| {
-            Listener::new(Arc::clone(&backend), Arc::clone(&state.keys), clock.clone())
-        });
-        let lease_worker = LeaseWorker::new(
-            Arc::clone(&backend),
-            listener.clone(),
-            &state,
-        );
+        let listener = (wait_mode == WaitMode::Push)
+            .then(|| Listener::new(Arc::clone(&backend), Arc::clone(&state.keys), clock.clone()));
+        let lease_worker = LeaseWorker::new(Arc::clone(&backend), listener.clone(), &state);
         Self { backend, lease_worker, listener, state }
     }
 

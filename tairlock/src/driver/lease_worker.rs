@@ -17,8 +17,8 @@ use futures_util::{
     future::{Either, select},
 };
 use tairlock_core::{
-    client::state::ClientState,
     client::invalidations::no_listener,
+    client::state::ClientState,
     lease::expiry::Timers,
     op::{Op, Response},
     proto::{LeaseChannel, LeaseManager},
@@ -90,7 +90,9 @@ impl LeaseWorker {
     pub(crate) fn ensure_running(self: &Arc<Self>) -> Result<(), BackendError> {
         ensure_background()?;
         // It also releases the lock of a caller whose future is polled once, and never again.
-        if !self.is_running.load(Ordering::Relaxed) && !self.is_running.swap(true, Ordering::Relaxed) {
+        if !self.is_running.load(Ordering::Relaxed)
+            && !self.is_running.swap(true, Ordering::Relaxed)
+        {
             self.start();
         }
         Ok(())

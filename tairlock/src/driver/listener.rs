@@ -5,10 +5,10 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use tairlock_core::{
     client::invalidations::Invalidations,
+    keys::Keys,
     op::{Op, Response},
     proto::{ListenerAccess, OnInvalidation, WatchedKeys},
     time::Clock,
-    keys::Keys,
 };
 
 use crate::{
@@ -26,11 +26,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    pub(crate) fn new(
-        backend: Arc<dyn Backend>,
-        keys: Arc<Keys>,
-        clock: Clock,
-    ) -> Arc<Self> {
+    pub(crate) fn new(backend: Arc<dyn Backend>, keys: Arc<Keys>, clock: Clock) -> Arc<Self> {
         let invalidations = Invalidations::new(keys);
         Arc::new(Self { backend, invalidations, clock })
     }

@@ -16,10 +16,10 @@ use futures_util::{
 };
 use tairlock_core::{
     client::invalidations::no_listener,
+    keys::KeyObserver,
     op::{Op, Response},
     proto::{self, Channel, LeaderWatch, StateMachine},
     sync::lock_ignoring_poison,
-    keys::KeyObserver,
 };
 
 use super::Election;

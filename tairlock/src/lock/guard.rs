@@ -3,12 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use tairlock_core::{
+    keys::Ticket,
     lease::outcome::shared_outcome,
     macro_support::reentrancy::HeldLease,
     options::LockOptions,
     proto::{Grant, LeaseHandle, Release, ReleaseBatch, ReleaseReply, StateMachine},
     telemetry::LeaseTelemetry,
-    keys::Ticket,
 };
 
 use crate::{

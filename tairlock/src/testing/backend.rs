@@ -5,11 +5,11 @@ use std::{fmt, sync::Arc, time::Duration};
 use futures_util::FutureExt;
 use tairlock_core::{
     doctor::Examination,
+    keys::QueueSupport,
     op::{Op, PubSubChannel, Response},
     proto::OnInvalidation,
     testing::{Delivery, TestServer},
     time::virtual_clock::VirtualClock,
-    keys::QueueSupport,
 };
 
 use crate::{

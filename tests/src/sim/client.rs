@@ -12,11 +12,11 @@ use std::{
 use tairlock::{BackendError, BackendErrorKind, Key, Lease, LossReason, Token};
 use tairlock_core::{
     client::invalidations::Invalidations,
+    keys::{QueueSupport, Ticket, WaitQueue},
     op::{QueueEntry, QueueMessage, Response, WaiterId},
     options::LockOptions,
     proto::{Acquire, ContentionTracker, LeaseHandle, LeaseManager},
     time::Timestamp,
-    keys::{QueueSupport, Ticket, WaitQueue},
 };
 
 use super::{

@@ -5,10 +5,10 @@ use std::{sync::Arc, time::Duration};
 use tairlock::{BackendError, Lease};
 use tairlock_core::{
     election::{LeaderState, Term},
+    keys::KeyObserver,
     op::{Op, QueueEntry, Response},
     proto::{Channel, Event, LeaderWatch, StateMachine, Step},
     time::Timestamp,
-    keys::KeyObserver,
 };
 
 use super::{

@@ -5,11 +5,11 @@ use std::{sync::Arc, time::Duration};
 use tairlock::{BackendError, ReleaseOutcome};
 use tairlock_core::{
     FenceRetention,
+    keys::{Notification, Ticket},
     op::{Op, QueueEvent, Response, response_timeout},
     options::LockOptions,
     proto::{Acquire, AcquireOutcome, Channel, Event, Grant, RequestId, StateMachine, Step},
     time::Timestamp,
-    keys::{Notification, Ticket},
 };
 
 use super::{

@@ -5,10 +5,10 @@ use std::{future::Future, pin::Pin, time::Duration};
 use tairlock::{Lease, LeaseState, LossReason, Ttl};
 use tairlock_core::{
     election::campaign,
+    keys::Ticket,
     options::{HoldLimits, LockOptions},
     proto::{Grant, GrantFacts, LeaseHandle},
     time::Timestamp,
-    keys::Ticket,
 };
 
 use super::{

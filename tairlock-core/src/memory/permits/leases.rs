@@ -59,13 +59,7 @@ impl Store {
     /// Lets a lease that was stored anew last `until` its former end, because the holder may have extended it.
     ///
     /// The key has lasted that long since the extension. Like the scripts, this restores no TTL that another program has cut.
-    fn keep_extension(
-        &mut self,
-        key: &Key,
-        token: &Token,
-        until: Timestamp,
-        now: Timestamp,
-    ) {
+    fn keep_extension(&mut self, key: &Key, token: &Token, until: Timestamp, now: Timestamp) {
         if let Some((_, end)) = self.holders(key, now).and_then(|all| all.leases.get_mut(token)) {
             *end = until.max(*end);
         }

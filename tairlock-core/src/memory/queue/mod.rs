@@ -218,7 +218,9 @@ impl Store {
         is_full: bool,
         now: Timestamp,
     ) -> Result<Option<u64>, BackendError> {
-        let Some(kept) = fenced.map(|retention| retention.record_ttl(*ttl)) else { return Ok(None) };
+        let Some(kept) = fenced.map(|retention| retention.record_ttl(*ttl)) else {
+            return Ok(None);
+        };
         self.fence_of_grant(key, token, kept, already_held, is_full, now).map(Some)
     }
 

@@ -278,7 +278,8 @@ impl Acquire {
     fn attempt_op(&mut self, now: Timestamp) -> Op {
         let Request { terms: LeaseTerms { ttl, .. }, fenced, adopts_permits, .. } = self.request;
         let (key, token) = (self.ticket.key(), self.tokens.current());
-        let entry = || QueueEntry { adopts_permits, ..QueueEntry::without_queue(key, token, ttl, fenced) };
+        let entry =
+            || QueueEntry { adopts_permits, ..QueueEntry::without_queue(key, token, ttl, fenced) };
         if let Some(waiter) = self.wait.queue() {
             let channel = self.ticket.accept_hints(WaiterId::new(token));
             return Op::Enter(waiter.entry(entry(), channel, now));
@@ -286,7 +287,9 @@ impl Acquire {
         debug_assert!(!self.tokens.was_queued(), "a plain attempt would take an offer for a grant");
         match fenced {
             _ if adopts_permits => Op::Enter(entry()),
-            Some(retention) => Op::AcquireFenced { key: key.clone(), token: token.clone(), ttl, retention },
+            Some(retention) => {
+                Op::AcquireFenced { key: key.clone(), token: token.clone(), ttl, retention }
+            }
             None => Op::Acquire { key: key.clone(), token: token.clone(), ttl },
         }
     }
@@ -315,7 +318,8 @@ impl Acquire {
     fn record_step(&mut self, due: Timestamp, sends: Option<Channel>, now: Timestamp) -> bool {
         let token = self.tokens.current();
         let is_in_flight = sends == Some(Channel::Command);
-        let stake = (is_in_flight || self.tokens.may_remain()).then_some((token, self.request.terms.ttl));
+        let stake =
+            (is_in_flight || self.tokens.may_remain()).then_some((token, self.request.terms.ttl));
         let watches = sends == Some(Channel::Tracking);
         let rests_from = if is_in_flight { Timestamp::NEVER } else { self.wait.rests_from() };
         let step = NextStep { due, is_in_flight, watches, rests_from, stake };
@@ -343,7 +347,12 @@ impl Acquire {
 
     // The replies.
 
-    fn on_attempt_reply(&mut self, reply: Result<Response, BackendError>, sent: Timestamp, now: Timestamp) {
+    fn on_attempt_reply(
+        &mut self,
+        reply: Result<Response, BackendError>,
+        sent: Timestamp,
+        now: Timestamp,
+    ) {
         let (reply, is_partial) = Response::split(reply);
         let is_enter = self.wait.is_queued();
         match reply {
@@ -351,7 +360,9 @@ impl Acquire {
             Ok(Response::GrantedFenced { fence, already_held: false }) => {
                 self.on_grant(Some(fence), sent, is_partial, now);
             }
-            Ok(Response::AlreadyHeld) => self.on_grant(None, self.start_of_found(sent), is_partial, now),
+            Ok(Response::AlreadyHeld) => {
+                self.on_grant(None, self.start_of_found(sent), is_partial, now)
+            }
             Ok(Response::GrantedFenced { fence, already_held: true }) => {
                 self.on_grant(Some(fence), self.start_of_found(sent), is_partial, now);
             }
@@ -379,7 +390,11 @@ impl Acquire {
             }
             Ok(other) => {
                 let text = format!("an acquire got an unexpected reply: {other:?}");
-                self.on_error(BackendError::ambiguous(BackendErrorKind::UnexpectedReply, text), sent, now);
+                self.on_error(
+                    BackendError::ambiguous(BackendErrorKind::UnexpectedReply, text),
+                    sent,
+                    now,
+                );
             }
             Err(error) if is_enter && (is_refusal(&error) || error.is_slot_moving()) => {
                 self.on_queue_refused(error, now);
@@ -405,7 +420,8 @@ impl Acquire {
         self.tokens.record_stored(self.wait.is_queued());
         let valid_until = sent + self.request.terms.ttl.validity();
         if now >= valid_until {
-            let text = "the grant came after its lease had run out; the ttl is too short for this server";
+            let text =
+                "the grant came after its lease had run out; the ttl is too short for this server";
             let error = BackendError::ambiguous(BackendErrorKind::Timeout, text);
             self.ticket.record_error(&error);
             (self.error, self.state) = (Some(error), State::RollbackDue);
@@ -454,7 +470,8 @@ impl Acquire {
     ) {
         self.tokens.record_stored(true);
         (self.error, self.has_waited) = (None, true);
-        let arrival = self.wait.queue().map_or(server_time, |it| it.on_queued(server_time, sent, now));
+        let arrival =
+            self.wait.queue().map_or(server_time, |it| it.on_queued(server_time, sent, now));
         let rank = self.ticket.record_queued(arrival, now);
         self.wait.on_queued((position, rank), holder_ttl, sent, now);
         if now < self.limits.deadline() {
@@ -561,7 +578,9 @@ impl Acquire {
             State::Done(_) => return,
             State::Behind => _ = self.stop_waiting(),
             // The request may still be granted.
-            State::Attempting { sent, .. } => self.tokens.record_ambiguous(self.wait.is_queued(), sent),
+            State::Attempting { sent, .. } => {
+                self.tokens.record_ambiguous(self.wait.is_queued(), sent)
+            }
             _ => {}
         }
         self.finish(AcquireOutcome::Closed);
@@ -601,8 +620,12 @@ impl StateMachine for Acquire {
                 State::New | State::Behind => self.take_turn(now),
                 State::Waiting => self.wait_or_ask(now),
                 State::RollbackDue => self.roll_back(now),
-                State::Attempting { .. } | State::RollingBack { .. } => Some(Step::Wait(Timestamp::NEVER)),
-                State::Done(outcome) => Some(outcome.take().map_or(Step::Wait(Timestamp::NEVER), Step::Done)),
+                State::Attempting { .. } | State::RollingBack { .. } => {
+                    Some(Step::Wait(Timestamp::NEVER))
+                }
+                State::Done(outcome) => {
+                    Some(outcome.take().map_or(Step::Wait(Timestamp::NEVER), Step::Done))
+                }
             };
             if let Some(step) = step {
                 return step;
@@ -613,8 +636,12 @@ impl StateMachine for Acquire {
     fn handle(&mut self, event: Event, now: Timestamp) {
         let Event::Reply(id, reply) = event else { return };
         match self.state {
-            State::Attempting { id: attempt, sent } if id == attempt => self.on_attempt_reply(reply, sent, now),
-            State::RollingBack { id: rollback } if id == rollback => self.on_rollback_reply(&reply, now),
+            State::Attempting { id: attempt, sent } if id == attempt => {
+                self.on_attempt_reply(reply, sent, now)
+            }
+            State::RollingBack { id: rollback } if id == rollback => {
+                self.on_rollback_reply(&reply, now)
+            }
             _ => self.wait.on_read(id, &reply, matches!(self.state, State::Waiting), now),
         }
     }

@@ -45,7 +45,12 @@ pub(super) struct QueueWaiter {
 }
 
 impl QueueWaiter {
-    pub(super) const fn new(ttl: Ttl, has_permits: bool, arrival: Option<u64>, round_trip: Duration) -> Self {
+    pub(super) const fn new(
+        ttl: Ttl,
+        has_permits: bool,
+        arrival: Option<u64>,
+        round_trip: Duration,
+    ) -> Self {
         Self {
             ttl,
             has_permits,
@@ -142,7 +147,8 @@ impl QueueWaiter {
         let is_untold = !self.has_hints
             || (self.is_watcher() && has_no_watch)
             || holder_ttl.is_some_and(|left| left.is_zero());
-        let holder_end = holder_ttl.filter(|left| !left.is_zero()).map(|left| now + left + EXPIRY_SLACK);
+        let holder_end =
+            holder_ttl.filter(|left| !left.is_zero()).map(|left| now + left + EXPIRY_SLACK);
         let poll = (is_untold && self.rank() == Some(Rank::First)).then(|| now + self.next_pause());
         holder_end.into_iter().chain(poll).fold(refresh, Timestamp::min)
     }

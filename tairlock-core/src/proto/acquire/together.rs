@@ -68,4 +68,3 @@ impl Together {
         are_granted.into_iter().take_while(|is_granted| *is_granted).count()
     }
 }
-

@@ -154,7 +154,13 @@ impl Wait {
     }
 
     /// Takes the reply "busy" to a plain attempt. With `is_retry`, the attempt before has failed, and the queue is not joined at once.
-    pub(super) fn on_busy(&mut self, has_queues: bool, is_retry: bool, sent: Timestamp, now: Timestamp) {
+    pub(super) fn on_busy(
+        &mut self,
+        has_queues: bool,
+        is_retry: bool,
+        sent: Timestamp,
+        now: Timestamp,
+    ) {
         self.choose(has_queues, now.since(sent));
         let pause = match self.poll_interval {
             Some(mean) => self.pauses.around(mean),
@@ -179,7 +185,10 @@ impl Wait {
         let Way::Queue(waiter) = &mut self.way else { return };
         self.never_expires = holder_ttl.is_none();
         let is_hinted = self.due != Timestamp::NEVER;
-        waiter.set_place(position, if is_hinted && rank == Rank::Resting { Rank::Active } else { rank });
+        waiter.set_place(
+            position,
+            if is_hinted && rank == Rank::Resting { Rank::Active } else { rank },
+        );
         self.due = self.due.min(waiter.next_due(holder_ttl, self.watch.has_failed(), sent, now));
         if self.watch.needs_read(now) && waiter.needs_channel() {
             self.read_at = now;

@@ -32,7 +32,8 @@ impl<R: Clone> LeaseManager<R> {
         lease.record_release(Some(ReleaseOutcome::StillHeld), &mut self.notices);
         // The next local waiter finds the lock busy, and waits in the server's queue.
         lease.release_ticket(&mut self.notices);
-        let min = managed.plan.retain_until.map(|until| until.since(now)).filter(|min| !min.is_zero());
+        let min =
+            managed.plan.retain_until.map(|until| until.since(now)).filter(|min| !min.is_zero());
         Ok(lease.to_detached(managed.ttl, managed.renew, managed.confirm, min, now))
     }
 }

@@ -22,10 +22,10 @@ use std::{
 
 use extension::Extensions;
 use foldhash::HashMap;
+use grant::ReleasePlan;
 use node_queue::{NodeLookup, NodeQueue};
 use renewal::RenewalContext;
 use ticket::TicketObserver;
-use grant::ReleasePlan;
 use watch::Watches;
 
 use super::{
@@ -33,10 +33,10 @@ use super::{
 };
 use crate::{
     BackendError, BackendErrorKind, Confirm, FenceRetention, Key, Ttl,
+    keys::{Keys, QueueSupport, Tenure, Ticket},
     lease::{Lease, expiry::Timers, notice::Notices, observer::LeaseObserver},
     sync::Mutex,
     time::Timestamp,
-    keys::{Keys, QueueSupport, Tenure, Ticket},
 };
 
 /// The state machine behind all guards of one client. `R` is a driver's handle on a connection.

@@ -134,7 +134,10 @@ impl<R: Clone> LeaseManager<R> {
     pub(super) fn release_overdue(&mut self, until: Timestamp, now: Timestamp) {
         for Withdrawn { key, token, ttl, is_in_flight } in self.keys.withdraw_overdue(until) {
             let (expires_at, resend) = (now + ttl.as_duration(), is_in_flight);
-            self.release_orphan(OrphanedToken { key, token, expires_at, channel: None, resend }, now);
+            self.release_orphan(
+                OrphanedToken { key, token, expires_at, channel: None, resend },
+                now,
+            );
         }
     }
 
@@ -342,9 +345,12 @@ fn release_outcome(
 /// earlier end of a key that is retained.
 fn release_op(key: &Key, token: &Token, plan: ReleasePlan, has_queues: bool, now: Timestamp) -> Op {
     let (key, token) = (key.clone(), token.clone());
-    let left = plan.retain_until.map(|until| until.since(now)).filter(|left| *left >= MIN_RETENTION);
+    let left =
+        plan.retain_until.map(|until| until.since(now)).filter(|left| *left >= MIN_RETENTION);
     match left.map(Ttl::ceil) {
-        retain if plan.was_queued || (retain.is_some() && has_queues) => Op::Leave { key, token, retain },
+        retain if plan.was_queued || (retain.is_some() && has_queues) => {
+            Op::Leave { key, token, retain }
+        }
         Some(ttl) => Op::Retain(Renewal { key, token, ttl, lease: None }),
         None => Op::Release { key, token },
     }

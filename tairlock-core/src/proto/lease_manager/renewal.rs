@@ -127,13 +127,7 @@ impl<R: Clone> LeaseManager<R> {
             let ttl = lease.ttl_within_max_hold(ttl, now);
             let (key, token) = (lease.key().clone(), lease.token().clone());
             renewals.push(Renewal { key, token, ttl, lease: Some(lease.clone()) });
-            of.push(RenewalContext {
-                id,
-                lease: lease.clone(),
-                ttl,
-                plan,
-                is_detached: false,
-            });
+            of.push(RenewalContext { id, lease: lease.clone(), ttl, plan, is_detached: false });
             lease.mark_renewing(ttl);
         }
         if renewals.is_empty() {
@@ -168,7 +162,12 @@ impl<R: Clone> LeaseManager<R> {
             if is_detached {
                 // Another client may hold the lock with a token of its own.
             } else if is_retained {
-                self.queue_release(&lease, ttl, ReleasePlan { repeats: reply.is_err(), ..plan }, now);
+                self.queue_release(
+                    &lease,
+                    ttl,
+                    ReleasePlan { repeats: reply.is_err(), ..plan },
+                    now,
+                );
             } else if is_partial || has_no_quorum {
                 // A re-acquired member may have received the release before the acquire.
                 self.release_again(&lease, ttl, false, self.limit / 4, now);

@@ -4,9 +4,9 @@ use std::{any::Any, time::Duration};
 
 use crate::{
     BackendError, Key, LossReason, ReleaseOutcome,
+    keys::Ticket,
     lease::observer::LeaseObserver,
     sync::{Mutex, lock_ignoring_poison},
-    keys::Ticket,
 };
 
 /// The observer of a lease, with the lease's ticket.

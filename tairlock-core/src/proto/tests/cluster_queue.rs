@@ -3,8 +3,8 @@
 use super::*;
 use crate::{
     key::slot::slot,
-    op::{PubSubChannel, QueueEntry},
     keys::Notification,
+    op::{PubSubChannel, QueueEntry},
 };
 
 fn moving() -> BackendError {

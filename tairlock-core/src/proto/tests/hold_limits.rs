@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{lease_manager::Leases, *};
-use crate::{LeaseState, LossReason, ReleaseOutcome, options::HoldLimits, keys::WaitQueue};
+use crate::{LeaseState, LossReason, ReleaseOutcome, keys::WaitQueue, options::HoldLimits};
 
 fn at_most(max: u64) -> HoldLimits {
     HoldLimits { max: Some(ms(max)), min: None }

@@ -1,9 +1,7 @@
 //! Tests of the lease manager: renewals, losses, and the completion of releases.
 
 use super::*;
-use crate::{
-    Lease, LeaseState, LossReason, ReleaseOutcome, options::HoldLimits, keys::Ticket,
-};
+use crate::{Lease, LeaseState, LossReason, ReleaseOutcome, keys::Ticket, options::HoldLimits};
 
 pub(super) struct Leases {
     pub(super) manager: LeaseManager<&'static str>,

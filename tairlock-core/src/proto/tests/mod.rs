@@ -33,10 +33,10 @@ use std::{sync::Arc, time::Duration};
 use super::*;
 use crate::{
     BackendErrorKind, Confirm, Key, Token, Ttl,
+    keys::{QueueSupport, Ticket, WaitQueue},
     memory::Store,
     op::{ConfirmedOp, Renewal},
     options::LockOptions,
-    keys::{QueueSupport, Ticket, WaitQueue},
 };
 
 const LIMIT: Duration = Duration::from_secs(1);

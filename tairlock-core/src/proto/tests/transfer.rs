@@ -3,9 +3,9 @@
 use super::{lease_manager::Leases, *};
 use crate::{
     Lease, LeaseState,
+    keys::TicketView,
     op::{PubSubChannel, QueueEvent, QueueMessage, WaiterId},
     options::HoldLimits,
-    keys::TicketView,
 };
 
 /// A client whose server has a queue, with the lock's holder and a waiter behind it.

@@ -6,8 +6,8 @@ use super::{
 };
 use crate::{
     Error,
-    token::permits::Permits,
     keys::{LeaseTerms, QueuePlace},
+    token::permits::Permits,
 };
 
 /// Returns a machine that found the lock busy at `at(0)`, and whose query found the TTL `left`.

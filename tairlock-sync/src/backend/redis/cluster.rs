@@ -11,12 +11,12 @@ use redis::Client;
 use tairlock_core::{
     client::attempt::SharedAttempt,
     dialect::{DetectionOptions, cluster_slots, parse_cluster_slots},
+    keys::QueueSupport,
     op::{Op, Response},
     proto::{Address, ClusterRequest, NodeRequest, SlotRange, Topology},
     redis::{address_of, connect_error, with_address},
     sync::lock_ignoring_poison,
     time,
-    keys::QueueSupport,
 };
 
 use super::{

@@ -15,9 +15,9 @@ use r2d2::{ManageConnection, NopErrorHandler, Pool, PooledConnection};
 use scheduled_thread_pool::{OnPoolDropBehavior, ScheduledThreadPool};
 use tairlock_core::{
     doctor::Examination,
+    keys::QueueSupport,
     op::{Op, Response},
     sync::lock_ignoring_poison,
-    keys::QueueSupport,
 };
 
 use super::{

@@ -5,9 +5,9 @@ use std::{fmt, sync::Arc, time::Duration};
 use tairlock_core::{
     client::config::ClientOptions,
     doctor::Examination,
+    keys::QueueSupport,
     op::{Op, PubSubChannel, Response},
     proto::{Address, Failovers, OnInvalidation, RedirectObstacle, Redirects},
-    keys::QueueSupport,
 };
 
 use super::connector::Connector;

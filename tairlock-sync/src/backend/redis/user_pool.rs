@@ -17,10 +17,10 @@ use tairlock_core::{
     Token,
     client::config::ClientOptions,
     dialect::{Capabilities, DetectionOptions, Detector, Reply, ping, select},
+    keys::QueueSupport,
     op::{Op, Response},
     redis::{connect_error, unused_key},
     sync::lock_ignoring_poison,
-    keys::QueueSupport,
 };
 
 use super::{reconnect_epoch::ReconnectEpoch, session::Session};

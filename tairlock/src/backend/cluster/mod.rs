@@ -18,12 +18,12 @@ use redis::Client;
 use tairlock_core::{
     client::attempt::SharedAttempt,
     dialect::{cluster_slots, parse_cluster_slots},
+    keys::QueueSupport,
     op::{Op, PubSubChannel, Response},
     proto::{Address, ClusterRequest, NodeRequest, OnInvalidation, SlotRange, Topology},
     redis::{address_of, connect_error, with_address},
     sync::lock_ignoring_poison,
     time,
-    keys::QueueSupport,
 };
 
 use super::{

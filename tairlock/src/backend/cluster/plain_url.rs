@@ -5,9 +5,9 @@ use std::{fmt, slice, sync::Arc, time::Duration};
 use redis::Client;
 use tairlock_core::{
     doctor::Examination,
+    keys::QueueSupport,
     op::PubSubChannel,
     proto::{Address, OnInvalidation, Redirects},
-    keys::QueueSupport,
 };
 
 use super::ClusterBackend;

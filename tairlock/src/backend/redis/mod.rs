@@ -28,12 +28,12 @@ use slots::ConnectionSlots;
 use tairlock_core::{
     dialect::{self, Batch, Capabilities, ConnectionDetection, DetectionOptions, Exchange, Reply},
     doctor::Examination,
+    keys::QueueSupport,
     op::{Op, PubSubChannel, Response},
     proto::{ConnectionHealth, Generation, OnInvalidation, Redirects},
     redis::{InvalidationSubscriber, SentinelWatch, command_error},
     sync::lock_ignoring_poison,
     time::{self, Timestamp},
-    keys::QueueSupport,
 };
 
 use super::{Backend, Connection, ConnectionRole, SharedConnection};
