@@ -77,10 +77,8 @@ fn every_guarantee_holds_in_every_seed() {
         stats.pushes,
         stats.watch_reads,
         stats.messages,
-        stats.handovers,
+        stats.offers,
         stats.transfers,
-        stats.places,
-        stats.declined,
     ];
     assert!(once_each.iter().all(|&n| n * 100 >= seeds), "much never happened: {stats:?}");
 }
@@ -100,7 +98,7 @@ fn check(scenario: Scenario, events: impl Fn(&Stats) -> Vec<u64>) {
 #[test]
 fn every_guarantee_holds_for_permits() {
     for scenario in [Scenario::ReadWrite, Scenario::Semaphore] {
-        check(scenario, |of| vec![of.grants, of.renewals, of.handovers, of.losses, of.retained]);
+        check(scenario, |of| vec![of.grants, of.renewals, of.offers, of.losses, of.retained]);
     }
 }
 
@@ -108,7 +106,7 @@ fn every_guarantee_holds_for_permits() {
 #[test]
 fn every_guarantee_holds_for_elections() {
     check(Scenario::Election, |of| {
-        vec![of.grants, of.renewals, of.handovers, of.losses, of.fences, of.observations]
+        vec![of.grants, of.renewals, of.offers, of.losses, of.fences, of.observations]
     });
 }
 
@@ -116,7 +114,7 @@ fn every_guarantee_holds_for_elections() {
 #[test]
 fn every_guarantee_holds_for_detached_leases() {
     check(Scenario::Detached, |of| {
-        vec![of.grants, of.renewals, of.handovers, of.losses, of.detached, of.resumed]
+        vec![of.grants, of.renewals, of.offers, of.losses, of.detached, of.resumed]
     });
 }
 
@@ -203,23 +201,12 @@ fn finds_connection_that_depends_on_a_caller() {
 }
 
 #[test]
-fn finds_handed_over_lease_measured_from_message() {
-    finds(Mutation::LeaseFromMessage, &["I7 accounting", "I2 exclusion"]);
-}
-
-#[test]
 fn finds_transferred_lease_measured_from_transfer() {
     finds(Mutation::LeaseFromTransfer, &["I7 accounting", "I2 exclusion"]);
 }
 
 #[test]
-fn finds_message_used_twice() {
-    // The second use also gives the waiter the fence of the first.
-    finds(Mutation::MessageUsedTwice, &["I2 exclusion", "I7 accounting", "fences increase"]);
-}
-
-#[test]
-fn finds_handover_to_dead_waiter() {
+fn finds_offer_to_dead_waiter() {
     finds(Mutation::DeadWaitersStay, &["dead waiters are skipped"]);
 }
 

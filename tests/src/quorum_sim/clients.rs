@@ -1,9 +1,10 @@
 //! The clients of a run: the work of the async driver around an acquire, a body and a release.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use tairlock::{BackendError, BackendErrorKind, Lease, LeaseState, Token};
 use tairlock_core::{
+    keys::Keys,
     op::{Op, Response, response_timeout},
     options::LockOptions,
     proto::{
@@ -166,7 +167,9 @@ impl Simulation {
         let seed = self.random.next();
         let client = &mut self.clients[at];
         let now = client.clock.at(self.now);
-        let machine = Acquire::new(&request, token.clone(), client.limit, seed, now);
+        // Each task stands for a process of its own, so that all of them race on the servers. Its future is always polled.
+        let keys = Arc::<Keys>::default();
+        let machine = Acquire::new(&keys, &request, token.clone(), client.limit, seed, now);
         let of = &mut client.tasks[task];
         of.state = State::Acquiring(Box::new(AcquireCall { machine, request, token, channel }));
         let job = of.jobs;

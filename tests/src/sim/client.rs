@@ -12,10 +12,10 @@ use std::{
 use tairlock::{BackendError, BackendErrorKind, Key, Lease, LossReason, Token};
 use tairlock_core::{
     client::invalidations::Invalidations,
-    keys::{QueueSupport, Ticket, WaitQueue},
-    op::{QueueEntry, QueueMessage, Response, WaiterId},
+    keys::{Keys, QueueSupport},
+    op::Response,
     options::LockOptions,
-    proto::{Acquire, ContentionTracker, LeaseHandle, LeaseManager},
+    proto::{Acquire, LeaseHandle, LeaseManager},
     time::Timestamp,
 };
 
@@ -53,15 +53,12 @@ pub(super) struct Client {
     pub(super) driver_kind: DriverKind,
     pub(super) clock: Clock,
     pub(super) limit: Duration,
-    pub(super) queue: Arc<WaitQueue>,
+    pub(super) keys: Arc<Keys>,
     /// The last reply to a waiter of each key, which its other waiters share.
     pub(super) last_replies: HashMap<Key, LastReply>,
-    pub(super) contention: Arc<ContentionTracker>,
     pub(super) wait_mode: WaitMode,
     /// The state of its listener.
     pub(super) invalidations: Invalidations<ConnectionId>,
-    /// The last hand-over, which a mutation uses again.
-    pub(super) used_message: Option<QueueMessage>,
     /// The epoch and the connection of the last listener.
     pub(super) last_listener: Option<(u64, ConnectionId)>,
     pub(super) lease_worker: LeaseWorker,
@@ -101,6 +98,8 @@ pub(super) struct LeaseWorker {
     pub(super) busy: bool,
     /// The number of the current alarm; earlier alarms are ignored.
     pub(super) alarm: u64,
+    /// Callers and the listener wake the driver by it.
+    pub(super) wakeup: Notification,
 }
 
 pub(super) struct Task {
@@ -127,8 +126,8 @@ pub(super) struct AcquireCall {
     pub(super) machine: Acquire,
     pub(super) request: LockOptions,
     pub(super) token: Token,
-    pub(super) ticket: Option<Ticket>,
-    pub(super) queue_event: QueueNotification,
+    /// `None` until the machine waits for the first time.
+    pub(super) news: Option<Notification>,
     /// The last connection that carried the acquire, and whether there were several.
     pub(super) channel: Option<ConnectionId>,
     pub(super) used_several: bool,
@@ -139,9 +138,6 @@ pub(super) struct AcquireCall {
     /// The time for which it is then kept before it is dropped.
     pub(super) kept_for: Duration,
     pub(super) last: LastReply,
-    /// Its ID in the server's queue, and whether a message has handed the lock over to it.
-    pub(super) waiter: Option<WaiterId>,
-    pub(super) is_handed_over: bool,
     /// Whether its last request gives up the token. An error then says nothing about the lock.
     pub(super) is_leaving: bool,
     /// Whether its last request enters the server's queue.
@@ -149,19 +145,17 @@ pub(super) struct AcquireCall {
 }
 
 impl LeaseWorker {
-    pub(super) const fn new(machine: LeaseManager<ConnectionId>) -> Self {
-        Self { machine, runs: false, busy: false, alarm: 0 }
+    fn new(machine: LeaseManager<ConnectionId>, keys: &Keys) -> Self {
+        let wakeup = Notification::new(keys.wake_worker().listen());
+        Self { machine, runs: false, busy: false, alarm: 0, wakeup }
     }
 }
 
 impl AcquireCall {
-    /// Records a request to enter the server's queue.
-    pub(super) fn enters(&mut self, entry: &QueueEntry) {
-        self.waiter = Some(WaiterId::new(&entry.token));
-        if entry.is_refresh && self.last == LastReply::Nothing {
-            // Another task has left its place in the queue, and the lock was busy then.
-            self.last = LastReply::Busy;
-        }
+    /// Returns whether it stands in its client's line.
+    pub(super) fn is_in_line(&self) -> bool {
+        let LockOptions { permits, poll_interval, wait, .. } = self.request;
+        permits.is_none() && poll_interval.is_none() && !wait.is_zero()
     }
 
     /// Returns what `reply` says about the lock; `None` if it says nothing.
@@ -241,29 +235,26 @@ impl Client {
                 Task { jobs, state, timer: 0, unpolled_until, waker }
             })
             .collect();
-        let queue = Arc::<WaitQueue>::default();
+        let keys = Arc::<Keys>::default();
         let wait_mode = WaitMode::draw(random, mutation);
-        let has_queue = wait_mode == WaitMode::Queue;
-        let support = if has_queue { QueueSupport::Full } else { QueueSupport::None };
-        queue.set_support(support);
-        let invalidations = Invalidations::new(Arc::clone(&queue));
-        let watched = Arc::clone(invalidations.watched_keys());
+        keys.set_support(if wait_mode.has_queue() {
+            QueueSupport::Full
+        } else {
+            QueueSupport::None
+        });
+        let invalidations = Invalidations::new(Arc::clone(&keys));
+        let watched = wait_mode.has_listener().then(|| Arc::clone(invalidations.watched_keys()));
+        let manager = LeaseManager::new(limit).with_keys(Arc::clone(&keys)).with_watches(watched);
         Self {
             driver_kind,
             clock: Clock::draw(random, ppm),
             limit,
             wait_mode,
             invalidations,
-            used_message: None,
-            queue,
             last_replies: HashMap::new(),
-            contention: Arc::<ContentionTracker>::default(),
             last_listener: None,
-            lease_worker: LeaseWorker::new(
-                LeaseManager::new(limit)
-                    .with_server_queue(support)
-                    .with_watches((wait_mode != WaitMode::Polling).then_some(watched)),
-            ),
+            lease_worker: LeaseWorker::new(manager, &keys),
+            keys,
             slots: Default::default(),
             idle: Vec::new(),
             tasks,
@@ -291,18 +282,16 @@ impl Client {
     }
 }
 
-/// The queue's notification of an acquire, as its driver awaits it.
-pub(super) struct QueueNotification(Option<Pin<Box<dyn Future<Output = ()> + Send>>>);
+/// The notification of a machine, as its driver awaits it.
+pub(super) struct Notification(Pin<Box<dyn Future<Output = ()> + Send>>);
 
-impl QueueNotification {
-    /// Returns the notification of `ticket`; without a ticket there is none.
-    pub(super) fn of(ticket: Option<&Ticket>) -> Self {
-        Self(ticket.map(|ticket| Box::pin(ticket.listen()) as _))
+impl Notification {
+    pub(super) fn new(listener: impl Future<Output = ()> + Send + 'static) -> Self {
+        Self(Box::pin(listener))
     }
 
     pub(super) fn is_notified(&mut self, waker: &Waker) -> bool {
-        let Some(queue_event) = &mut self.0 else { return false };
-        queue_event.as_mut().poll(&mut Context::from_waker(waker)).is_ready()
+        self.0.as_mut().poll(&mut Context::from_waker(waker)).is_ready()
     }
 }
 

@@ -55,7 +55,7 @@ impl Simulation {
         for at in 0..self.clients.len() {
             let key = self.random.below(self.keys.len());
             let client = &mut self.clients[at];
-            let changes = Arc::new(client.queue.observe(self.keys[key].clone()));
+            let changes = Arc::new(KeyObserver::new(&client.keys, self.keys[key].clone()));
             let machine = LeaderWatch::new(Arc::clone(&changes), client.limit);
             let (reported, leader) = (None, (None, TrueTime(0)));
             client.observer = Some(Observer {

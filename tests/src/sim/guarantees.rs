@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use tairlock::{LeaseState, LockKind, LossReason};
-use tairlock_core::{op::refresh_interval, time::Timestamp};
+use tairlock_core::{
+    op::{MAX_OFFER, REFRESH_INTERVAL},
+    time::Timestamp,
+};
 
 use super::{
     checker::{TokenHistory, index},
@@ -144,7 +147,6 @@ impl Simulation {
         }
         if self.expected.prompt {
             self.check_prompt(key, on_server.is_some());
-            on_server.inspect(|&name| self.check_handover(name));
         }
     }
 
@@ -229,16 +231,15 @@ impl Simulation {
     pub(super) fn check_prompt(&mut self, key: usize, taken: bool) {
         let mut max_free_time = MAX_FREE_TIME + self.delay_by_unpolled();
         if !self.expected.calm {
-            // Behind a dead waiter, no other waiter tracks the key. The next refresh finds it free.
-            let longest = self.fault_plan.ttls.iter().max().copied().unwrap_or_default();
-            max_free_time += Duration::from_millis(longest / 3);
+            // Behind two dead waiters, no other waiter tracks the key. The next refresh finds it free.
+            max_free_time += REFRESH_INTERVAL;
         }
         let patient = self.clients.iter().any(|client| {
             client.runs(self.now)
                 && self.now > client.stalled_until + MAX_FREE_TIME
                 && client.tasks.iter().any(|task| match &task.state {
                     State::Acquiring(attempt) => {
-                        attempt.ticket.is_some()
+                        !attempt.request.wait.is_zero()
                             && attempt.request.key == self.keys[key]
                             && self.now.since(attempt.began) > MAX_FREE_TIME
                     }
@@ -254,22 +255,6 @@ impl Simulation {
         if free > max_free_time {
             self.checker.report("I4 liveness", || {
                 format!("key {key} has been free for {free:?} although a task waits for it")
-            });
-        }
-    }
-
-    /// Checks that a waiter notices a hand-over by its next refresh, even if the message was lost.
-    pub(super) fn check_handover(&mut self, name: usize) {
-        let history = &self.checker.tokens[name];
-        let client = &self.clients[history.client];
-        let (true, Some(at)) = (history.acquiring && !client.dead, history.handed_over_at) else {
-            return;
-        };
-        let unnoticed = self.now.since(at.max(client.stalled_until));
-        let refresh = refresh_interval(history.ttl) + MAX_FREE_TIME;
-        if unnoticed > refresh + self.delay_by_unpolled() {
-            self.checker.report("I4 liveness", || {
-                format!("#{name} has had the lock for {unnoticed:?}, and its acquire waits on")
             });
         }
     }
@@ -295,11 +280,13 @@ impl Simulation {
             if client.dead {
                 continue;
             }
-            let queued: usize = self.keys.iter().map(|key| client.queue.len(key)).sum();
+            let has_callers = !client.keys.is_empty();
             let leases = client.lease_worker.machine.lease_count();
-            if queued > 0 || leases > 0 {
+            if has_callers || leases > 0 {
                 self.checker.report("I8 orphaned tokens", || {
-                    format!("c{at}: {queued} tickets are still queued, {leases} leases are still managed")
+                    format!(
+                        "c{at}: callers are left: {has_callers}, {leases} leases are still managed"
+                    )
                 });
             }
         }
@@ -314,7 +301,7 @@ impl Simulation {
                 self.checker.report("I8 orphaned tokens", || format!("key {key} outlives its TTL"));
             }
             // With the last refresh, the queue expires after two lifetimes of an entry.
-            let bound = bound + Duration::from_millis(longest);
+            let bound = self.server.clock.at(self.now) + (REFRESH_INTERVAL + MAX_OFFER) * 2;
             let expires = self.server.queue_expires(&self.keys[key], self.now);
             if expires.is_some_and(|expires| expires > bound) {
                 self.checker.report("I8 orphaned tokens", || format!("the queue of {key} stays"));

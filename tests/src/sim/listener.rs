@@ -22,7 +22,7 @@ use super::{
 pub(super) enum PushMessage {
     /// A tracked key changed.
     Key(usize),
-    /// An event of the server's queue.
+    /// A hint of the server's queue.
     Queue(QueueMessage),
     /// The connection is lost.
     Disconnected,
@@ -57,7 +57,7 @@ impl Simulation {
         let at = owner.client();
         let now = self.clients[at].now(self.now);
         match self.clients[at].invalidations.access(now) {
-            _ if self.clients[at].wait_mode == WaitMode::Polling => {
+            _ if !self.clients[at].wait_mode.has_listener() => {
                 Err(BackendError::new(BackendErrorKind::Unsupported, "this client polls"))
             }
             ListenerAccess::Ready(_, connection) => {
@@ -135,6 +135,9 @@ impl Simulation {
         match message {
             PushMessage::Key(key) => {
                 self.checker.stats.pushes += 1;
+                if self.mutation == Some(Mutation::NoPush) {
+                    return;
+                }
                 let key = self.keys[key].clone();
                 self.on_invalidation(client, Invalidation::Key(key.as_bytes()));
             }
@@ -147,9 +150,6 @@ impl Simulation {
         let client = &self.clients[at];
         let generation = client.last_listener.map_or(0, |(generation, _)| generation);
         client.invalidations.on_invalidation(generation, invalidation, client.now(self.now));
-        // The key may be one that the lease worker watches.
-        let when = self.now + self.slack();
-        self.at(when, SimEvent::LeaseManager { client: at, alarm: None });
         self.notify_observer(at);
     }
 

@@ -31,13 +31,9 @@ pub enum Mutation {
     NoPush,
     /// The future of the first caller connects for all callers, as far as it is polled.
     ConnectsInCaller,
-    /// A lease that was handed over is measured from the message.
-    LeaseFromMessage,
     /// A lease that was transferred to the next task is measured from the transfer.
     LeaseFromTransfer,
-    /// A message grants the lock to the client's next waiter, too.
-    MessageUsedTwice,
-    /// The server hands the lock over to waiters that have died.
+    /// The server offers the lock to waiters that have died.
     DeadWaitersStay,
     /// A cancelled waiter does not leave the server's queue.
     CancelledWaiterStays,
@@ -63,7 +59,7 @@ pub enum Mutation {
 
 impl Mutation {
     /// All mutations.
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 25] = [
         Self::ReleaseUnchecked,
         Self::RenewUnchecked,
         Self::RenewalMakesKey,
@@ -77,9 +73,7 @@ impl Mutation {
         Self::NoNotification,
         Self::NoPush,
         Self::ConnectsInCaller,
-        Self::LeaseFromMessage,
         Self::LeaseFromTransfer,
-        Self::MessageUsedTwice,
         Self::DeadWaitersStay,
         Self::CancelledWaiterStays,
         Self::RefreshLosesPlace,

@@ -141,7 +141,7 @@ impl Simulation {
         }
         self.note(|| format!("c{at} is closed"));
         self.clients[at].closed = true;
-        self.clients[at].queue.close();
+        self.clients[at].keys.close();
         if let Some(connection) = self.clients[at].invalidations.close() {
             self.server.unsubscribe(connection);
         }

@@ -339,7 +339,6 @@ impl Simulation {
                 self.on_resume_reply(client, task, call.id, reply)
             }
             RequestOwner::Observer(client, _) => self.on_observer_reply(client, &call, reply),
-            RequestOwner::Decline(client) => self.on_listener_reply(client, &call, &reply),
         }
     }
 

@@ -3,7 +3,7 @@
 use tairlock::{BackendError, Key, LockKind, Token};
 use tairlock_core::{
     Permits,
-    op::{Op, QueueEntry, Response, WaiterId},
+    op::{Op, QueueEntry, Response},
     time::Timestamp,
 };
 
@@ -55,17 +55,9 @@ impl SimServer {
         self.store.permit_tokens(key, self.clock.at(now))
     }
 
-    /// Returns the token of a holder, by its ID as a waiter.
-    pub(super) fn holder(&self, key: &Key, waiter: WaiterId, now: TrueTime) -> Option<Token> {
-        let plain = self.server_key(key, now).map(|held| held.token);
-        let mut tokens = plain.into_iter().chain(self.permit_tokens(key, now));
-        tokens.find(|token| WaiterId::new(token) == waiter)
-    }
-
     /// Returns the tokens that hold permits of the locks in `op`.
     pub(super) fn permits_of(&self, op: &Op, now: TrueTime) -> Vec<Token> {
         let mut keys: Vec<&Key> = keys_and_tokens(op).into_iter().map(|(key, _)| key).collect();
-        keys.extend(op.key().filter(|_| matches!(op, Op::Decline { .. })));
         keys.dedup();
         keys.into_iter().flat_map(|key| self.permit_tokens(key, now)).collect()
     }
@@ -83,13 +75,13 @@ impl Checker {
         let own: Vec<&Token> = keys_and_tokens(op).into_iter().map(|(_, token)| token).collect();
         for token in after.iter().filter(|token| !before.contains(token)) {
             if !own.contains(&token) {
-                self.handed_over(token, now);
+                self.offered(token, now);
             }
         }
         for token in before.iter().filter(|token| !after.contains(token)) {
             if own.contains(&token) {
                 self.deleted(token);
-            } else if !matches!(op, Op::Decline { .. }) {
+            } else {
                 self.report("I5 release", || {
                     format!("#{} lost its permits by {op:?}: {response:?}", index(token))
                 });
@@ -130,9 +122,6 @@ impl Simulation {
         for &name in &on_server {
             if self.expected.clean {
                 self.check_orphaned(name);
-            }
-            if self.expected.prompt {
-                self.check_handover(name);
             }
         }
         if self.expected.prompt {

@@ -1,10 +1,10 @@
 //! The end of a guard: release, drop, or a cancelled release; and the lease worker that completes it.
 
-use std::time::Duration;
+use std::{task::Waker, time::Duration};
 
 use tairlock::{BackendError, ReleaseOutcome, Token};
 use tairlock_core::{
-    op::{Op, Response, WaiterId, response_timeout},
+    op::{Op, Response, response_timeout},
     proto::{
         Event, LeaseChannel, LeaseHandle, LeaseManager, OrphanedToken, RequestId, StateMachine,
         Step,
@@ -13,7 +13,9 @@ use tairlock_core::{
 };
 
 use super::{
-    client::{AcquireCall, ConnectionId, DriverKind, Ending, Guard, LastReply, State},
+    client::{
+        AcquireCall, ConnectionId, DriverKind, Ending, Guard, LastReply, Notification, State,
+    },
     mutations::Mutation,
     request_owner::RequestOwner,
     simulation::{SimEvent, Simulation},
@@ -36,7 +38,6 @@ impl Simulation {
                 manager.start_release(lease, *handle, now).into_op()
             })
         };
-        self.clients[at].contention.record_release(lease.key(), now);
         self.checker.end(lease.token(), "its release was begun");
         self.clients[at].tasks[task].state = State::Releasing(Box::new(guard));
         let Some(op) = op else {
@@ -100,26 +101,16 @@ impl Simulation {
         }
         let Some(Guard { lease, handle }) = self.take_guard(at, task) else { return };
         let now = self.clients[at].clock.at(self.now);
-        self.clients[at].contention.record_release(lease.key(), now);
         self.with_lease_manager(at, |manager| manager.release_in_background(&lease, handle, now));
         self.checker.end(lease.token(), "its guard was dropped");
         self.checker.history(lease.token()).guarded = false;
         self.release_finished(at, task, &Ok(ReleaseOutcome::Unknown));
     }
 
-    /// Releases the tokens that an acquire may have left on the server. Returns whether the next task takes over its place in
-    /// the server's queue.
-    pub(super) fn release_orphans(
-        &mut self,
-        at: usize,
-        attempt: &AcquireCall,
-        now: Timestamp,
-    ) -> bool {
+    /// Releases the tokens that an acquire may have left on the server.
+    pub(super) fn release_orphans(&mut self, at: usize, attempt: &AcquireCall, now: Timestamp) {
         let AcquireCall { machine, request, channel, used_several, last, .. } = attempt;
         let mut orphaned = machine.orphaned_tokens();
-        let is_orphaned = |waiter| orphaned.iter().any(|token| WaiterId::new(token) == waiter);
-        let is_transferred =
-            !attempt.is_leaving && attempt.waiter.is_some_and(|waiter| !is_orphaned(waiter));
         match self.mutation {
             Some(Mutation::NoRollBack) => orphaned.clear(),
             Some(Mutation::CancelledWaiterStays) if *last == LastReply::Busy => orphaned.clear(),
@@ -133,12 +124,10 @@ impl Simulation {
         };
         let expires_at = now + request.ttl.as_duration();
         for token in orphaned {
-            self.checker.acquire_ended(&token);
             let key = request.key.clone();
             let orphan = OrphanedToken { key, token, expires_at, channel, resend };
             self.with_lease_manager(at, |manager| manager.release_orphan(orphan, now));
         }
-        is_transferred
     }
 
     pub(super) fn take_guard(&mut self, at: usize, task: usize) -> Option<Guard> {
@@ -173,6 +162,26 @@ impl Simulation {
             self.at(when, SimEvent::LeaseManager { client: at, alarm: None });
         }
         output
+    }
+
+    /// Starts the lease worker unless it runs, as every acquire does.
+    pub(super) fn ensure_worker_runs(&mut self, at: usize) {
+        if !std::mem::replace(&mut self.clients[at].lease_worker.runs, true) {
+            let when = self.now + self.slack();
+            self.at(when, SimEvent::LeaseManager { client: at, alarm: None });
+        }
+    }
+
+    /// Wakes the lease workers that a caller or a listener has notified.
+    pub(super) fn wake_workers(&mut self) {
+        for at in 0..self.clients.len() {
+            let client = &mut self.clients[at];
+            if client.lease_worker.wakeup.is_notified(Waker::noop()) {
+                client.lease_worker.wakeup = Notification::new(client.keys.wake_worker().listen());
+                let when = self.now + self.slack();
+                self.at(when, SimEvent::LeaseManager { client: at, alarm: None });
+            }
+        }
     }
 
     /// Runs the lease worker's loop until the machine waits or is done.

@@ -16,8 +16,6 @@ pub(super) enum RequestOwner {
     Resume(usize, usize),
     /// The observer of an election reads the leader, on a connection with this role.
     Observer(usize, ConnectionRole),
-    /// The client passes on a lock that was handed over to an unknown waiter.
-    Decline(usize),
 }
 
 impl RequestOwner {
@@ -27,7 +25,6 @@ impl RequestOwner {
             | Self::Release(client, _)
             | Self::LeaseManager(client)
             | Self::Watch(client)
-            | Self::Decline(client)
             | Self::Resume(client, _)
             | Self::Observer(client, _)
             | Self::Listener(client, _) => client,
@@ -41,7 +38,7 @@ impl RequestOwner {
             | Self::Release(_, task)
             | Self::Resume(_, task)
             | Self::Listener(_, task) => Some(task),
-            Self::LeaseManager(_) | Self::Watch(_) | Self::Observer(..) | Self::Decline(_) => None,
+            Self::LeaseManager(_) | Self::Watch(_) | Self::Observer(..) => None,
         }
     }
 
@@ -52,7 +49,7 @@ impl RequestOwner {
             }
             Self::Observer(_, role) => role,
             Self::LeaseManager(_) => ConnectionRole::Background,
-            Self::Listener(..) | Self::Watch(_) | Self::Decline(_) => ConnectionRole::Listener,
+            Self::Listener(..) | Self::Watch(_) => ConnectionRole::Listener,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tairlock::{BackendError, Key, Token};
 use tairlock_core::memory::Store;
 use tairlock_core::{
-    op::{Op, PubSubChannel, QueueEntry, Renewal, Response},
+    op::{EnterMode, Op, PubSubChannel, QueueEntry, Renewal, Response},
     time::Timestamp,
 };
 
@@ -117,7 +117,9 @@ impl SimServer {
                     |renewal: &Renewal| self.renew(renewal, local).map(|_| Response::Renewed);
                 Ok(Response::Batch(renewals.iter().map(answer).collect()))
             }
-            (Some(Mutation::RefreshLosesPlace), Op::Enter(entry)) if entry.is_refresh => {
+            (Some(Mutation::RefreshLosesPlace), Op::Enter(entry))
+                if entry.mode == EnterMode::Refresh =>
+            {
                 self.enter_behind_all(entry, local)
             }
             (Some(Mutation::TermRepeats), Op::AcquireFenced { .. } | Op::Enter(_)) => {

@@ -1,21 +1,20 @@
-//! The server's queue in a run: its messages on the network, the hand-overs, and the mutations of them.
+//! The server's queue in a run: its hints on the network, its offers, and the mutations of them.
 
 use tairlock::{BackendError, Key, Token};
 use tairlock_core::{
-    key::slot::queue_key,
-    op::{Op, QueueEntry, QueueEvent, QueueMessage, Response, entry_lifetime},
-    proto::{Event, ListenerAccess, RequestId, StateMachine},
+    key::slot::{fence_key, queue_key},
+    op::{EnterMode, Op, QueueEntry, QueueMessage, Response},
+    proto::Invalidation,
     time::Timestamp,
 };
 
 use super::{
     checker::{Checker, index},
-    client::{ConnectionId, State},
+    client::ConnectionId,
     clock::TrueTime,
     listener::PushMessage,
     mutations::Mutation,
     random::Random,
-    request_owner::RequestOwner,
     server::SimServer,
     simulation::Simulation,
 };
@@ -23,11 +22,13 @@ use super::{
 /// The means by which the tasks of a client wait for a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WaitMode {
-    /// The client joins the server's queue, and hands locks over.
+    /// The client joins the server's queue, and receives hints.
     Queue,
+    /// The client joins the server's queue, and has no listener, as behind a proxy.
+    QueueWithoutHints,
     /// The client knows no queue, and tracks the key.
     Tracking,
-    /// The client has no listener.
+    /// The client has neither a queue nor a listener.
     Polling,
 }
 
@@ -38,9 +39,18 @@ impl WaitMode {
             // This mutation changes the tokens of plain commands only.
             _ if matches!(mutation, Some(Mutation::FreshToken)) => Self::Tracking,
             0 => Self::Polling,
-            1 | 2 => Self::Tracking,
+            1 => Self::Tracking,
+            2 | 3 => Self::QueueWithoutHints,
             _ => Self::Queue,
         }
+    }
+
+    pub(super) const fn has_queue(self) -> bool {
+        matches!(self, Self::Queue | Self::QueueWithoutHints)
+    }
+
+    pub(super) const fn has_listener(self) -> bool {
+        matches!(self, Self::Queue | Self::Tracking)
     }
 }
 
@@ -70,50 +80,16 @@ impl Simulation {
     /// Sends the server's messages to the channels of clients. They may be lost, delayed or doubled.
     pub(super) fn publish(&mut self) {
         for (channel, message) in self.server.store.take_messages() {
-            let holder = self.server.holder(&message.key, message.waiter, self.now);
-            if let (QueueEvent::HandedOver { fence: Some(fence), .. }, Some(token)) =
-                (message.event, holder)
-            {
-                self.checker.record_fence(index(&token), fence);
-            }
             let Some(&connection) = self.server.subscribers.get(&channel) else { continue };
             self.push_later(connection, PushMessage::Queue(message));
         }
     }
 
-    /// Delivers a message of the server's queue to its client, which declines a lock that nobody waits for.
+    /// Delivers a hint to its client.
     pub(super) fn on_queue_message(&mut self, at: usize, message: QueueMessage) {
         self.checker.stats.messages += 1;
-        self.note(|| format!("c{at} receives {:?} for {:?}", message.event, message.waiter));
-        let is_handover = matches!(message.event, QueueEvent::HandedOver { .. });
-        if is_handover && self.mutation == Some(Mutation::MessageUsedTwice) {
-            self.clients[at].used_message = Some(message.clone());
-        }
-        self.on_invalidation(at, tairlock_core::proto::Invalidation::Message(&message));
-        for op in self.clients[at].invalidations.take_declined() {
-            self.checker.stats.declined += 1;
-            let now = self.clients[at].now(self.now);
-            if let ListenerAccess::Ready(_, connection) = self.clients[at].invalidations.access(now)
-            {
-                let limit = self.clients[at].limit;
-                let call = self.call(RequestOwner::Decline(at), RequestId(0), op, limit);
-                self.depart_soon(call, Some(connection));
-            }
-        }
-    }
-
-    /// Uses the last message of a client again, for a waiter that it does not name. Returns whether it did.
-    pub(super) fn reuses_message(&mut self, at: usize, task: usize) -> bool {
-        let client = &mut self.clients[at];
-        let now = client.clock.at(self.now);
-        let State::Acquiring(attempt) = &mut client.tasks[task].state else { return false };
-        let Some(waiter) = attempt.waiter else { return false };
-        let is_for_another =
-            |used: &mut QueueMessage| used.key == attempt.request.key && used.waiter != waiter;
-        let Some(message) = client.used_message.take_if(is_for_another) else { return false };
-        attempt.machine.handle(Event::Queue(waiter, message.event), now);
-        attempt.is_handed_over = true;
-        true
+        self.note(|| format!("c{at} receives a hint for {:?}", message.waiter));
+        self.on_invalidation(at, Invalidation::Message(&message));
     }
 }
 
@@ -129,8 +105,8 @@ impl SimServer {
                 }
                 let waiting = self.entries.iter().filter(|entry| entry.key == *key);
                 for entry in waiting {
-                    self.store.subscribe(entry.channel.clone());
-                    let refresh = Op::Enter(QueueEntry { is_refresh: true, ..entry.clone() });
+                    let (mode, channel) = (EnterMode::Refresh, None);
+                    let refresh = Op::Enter(QueueEntry { mode, channel, ..entry.clone() });
                     _ = self.store.apply(&refresh, local);
                 }
             }
@@ -149,8 +125,16 @@ impl SimServer {
         if is_busy {
             self.store.apply(&Op::Leave { key, token, retain: None }, local)?;
         }
-        let is_refresh = entry.is_refresh && !is_busy;
-        self.store.apply(&Op::Enter(QueueEntry { is_refresh, ..entry.clone() }), local)
+        let mode = if is_busy { EnterMode::Join(None) } else { entry.mode };
+        self.store.apply(&Op::Enter(QueueEntry { mode, ..entry.clone() }), local)
+    }
+
+    /// Returns the last fence of `key`, if it was issued to `token`.
+    pub(super) fn fence_of(&self, key: &Key, token: &Token, now: TrueTime) -> Option<u64> {
+        let record = self.store.token(&fence_key(key), self.clock.at(now)).ok()??;
+        let record = std::str::from_utf8(record.as_bytes()).ok()?;
+        let (fence, owner) = record.split_once(|it: char| !it.is_ascii_digit())?;
+        fence.parse().ok().filter(|_| owner.as_bytes() == token.as_bytes())
     }
 
     /// Returns the end of the queue of `key`, if there is one.
@@ -160,23 +144,19 @@ impl SimServer {
 }
 
 impl Checker {
-    /// Records that the server has handed the lock over to `token`.
-    pub(super) fn handed_over(&mut self, token: &Token, now: TrueTime) {
+    /// Records that the server has offered the lock to `token`. An offer confirms no lease.
+    pub(super) fn offered(&mut self, token: &Token, now: TrueTime) {
         let name = index(token);
-        self.stats.handovers += 1;
+        self.stats.offers += 1;
         self.live.insert(name);
+        self.served.push(name);
         let history = &mut self.tokens[name];
         history.made += 1;
-        history.handed_over_at = Some(now);
-        self.served.push(name);
-        // Every *enter* that the server has executed was sent before the hand-over.
-        history.confirmed = history.confirmed.max(history.entered.map(|(sent, _)| sent));
-        let lifetime = entry_lifetime(history.ttl);
-        let silent = history.entered.map_or(now.since(TrueTime(0)), |(_, at)| now.since(at));
-        if self.remembers && silent > lifetime + lifetime / 50 + super::guarantees::MAX_CLOCK_ERROR
-        {
+        let late = now.since(history.alive_until);
+        // The server's clock runs 0.5 % slow at most, and an entry lives for 2 s at most.
+        if self.remembers && late > super::guarantees::MAX_CLOCK_ERROR * 3 {
             self.report("dead waiters are skipped", || {
-                format!("#{name} receives the lock {silent:?} after it entered last")
+                format!("#{name} is offered the lock {late:?} after the end of its entry")
             });
         }
     }

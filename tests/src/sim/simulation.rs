@@ -196,6 +196,7 @@ impl Simulation {
                 let at = self.now + self.slack();
                 self.at(at, SimEvent::Woken { client, task });
             }
+            self.wake_workers();
             self.check();
             if self.checker.violation.is_none() && self.is_over() {
                 self.check_end();

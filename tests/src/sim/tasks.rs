@@ -1,12 +1,11 @@
 //! The tasks of a run: the work of the async and the blocking driver around an acquire.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use tairlock::{BackendError, ReleaseOutcome};
 use tairlock_core::{
     FenceRetention,
-    keys::{Notification, Ticket},
-    op::{Op, QueueEvent, Response, response_timeout},
+    op::{Op, Response, response_timeout},
     options::LockOptions,
     proto::{Acquire, AcquireOutcome, Channel, Event, Grant, RequestId, StateMachine, Step},
     time::Timestamp,
@@ -14,12 +13,11 @@ use tairlock_core::{
 
 use super::{
     checker::index,
-    client::{AcquireCall, ConnectionId, DriverKind, LastReply, QueueNotification, State},
+    client::{AcquireCall, ConnectionId, DriverKind, LastReply, Notification, State},
     clock::TrueTime,
     mutations::Mutation,
     release::MAX_ROUNDS,
     request_owner::RequestOwner,
-    server_queue::WaitMode,
     simulation::{SimEvent, Simulation},
 };
 
@@ -74,24 +72,12 @@ impl Simulation {
         let client = &mut self.clients[at];
         let token = self.checker.token(at, key, request.ttl);
         self.checker.history(&token).permits = request.permits;
-        if client.queue.len(&request.key) == 0 {
-            client.last_replies.remove(&request.key);
-        }
-        let ticket = client.queue.join_lock(&request);
-        let machine = Acquire::new(&request, token.clone(), client.limit, seed, now)
-            .with_contention(Arc::clone(&client.contention))
-            .with_ticket(ticket.as_ref().map(Ticket::view))
-            .with_server_queue(
-                (client.wait_mode == WaitMode::Queue)
-                    .then(|| client.invalidations.channel().clone()),
-            );
-        let queue_event = QueueNotification::of(ticket.as_ref());
+        let machine = Acquire::new(&client.keys, &request, token.clone(), client.limit, seed, now);
         let attempt = AcquireCall {
             machine,
             request,
             token,
-            ticket,
-            queue_event,
+            news: None,
             channel: None,
             used_several: false,
             began: self.now,
@@ -99,8 +85,6 @@ impl Simulation {
             polls_left,
             kept_for,
             last: LastReply::Nothing,
-            waiter: None,
-            is_handed_over: false,
             is_leaving: false,
             is_entering: false,
         };
@@ -114,6 +98,7 @@ impl Simulation {
         if let Some(after) = cancelled {
             self.at(self.now + after, SimEvent::Cancel { client: at, task, job });
         }
+        self.ensure_worker_runs(at);
         self.poll_attempt(at, task);
     }
 
@@ -139,10 +124,6 @@ impl Simulation {
                 Step::Send { id, op, timeout, .. } => {
                     attempt.is_leaving = matches!(op, Op::Leave { .. } | Op::Release { .. });
                     attempt.is_entering = matches!(op, Op::Enter(_));
-                    if let Op::Enter(entry) = &op {
-                        attempt.enters(entry);
-                        self.checker.entered_as(&mut attempt.token, &entry.token);
-                    }
                     let op = if mutation == Some(Mutation::FreshToken) {
                         self.with_fresh_token(at, task, op)
                     } else {
@@ -152,32 +133,12 @@ impl Simulation {
                     self.depart_soon(call, None);
                 }
                 Step::Wait(until) => {
-                    if mutation == Some(Mutation::MessageUsedTwice) && self.reuses_message(at, task)
-                    {
-                        continue;
-                    }
-                    let client = &mut self.clients[at];
-                    let State::Acquiring(attempt) = &mut client.tasks[task].state else { return };
+                    let listen = || Notification::new(attempt.machine.listen());
                     if mutation != Some(Mutation::NoNotification)
-                        && attempt.queue_event.is_notified(&waker)
+                        && attempt.news.get_or_insert_with(listen).is_notified(&waker)
                     {
-                        // Listening comes first, so that a notification after the request is not missed.
-                        attempt.queue_event = QueueNotification::of(attempt.ticket.as_ref());
-                        match attempt.ticket.as_ref().and_then(Ticket::take_event) {
-                            Some(Notification::KeyChanged)
-                                if mutation == Some(Mutation::NoPush) => {}
-                            Some(notification) => {
-                                if let Notification::Queue(_, QueueEvent::HandedOver { .. }) =
-                                    notification
-                                {
-                                    attempt.is_handed_over = true;
-                                    let key = attempt.request.key.clone();
-                                    client.last_replies.insert(key, LastReply::Grant);
-                                }
-                                attempt.machine.handle(notification.into(), now);
-                            }
-                            None => {}
-                        }
+                        // Listening comes first, so that a notification after the next poll is not missed.
+                        attempt.news = Some(listen());
                         continue;
                     }
                     if let Some(left) = &mut attempt.polls_left {
@@ -240,9 +201,7 @@ impl Simulation {
         let State::Acquiring(attempt) = &mut client.tasks[task].state else { return };
         if let Some(news) = attempt.news(&reply) {
             attempt.last = news;
-            if attempt.ticket.is_some() {
-                client.last_replies.insert(attempt.request.key.clone(), news);
-            }
+            client.last_replies.insert(attempt.request.key.clone(), news);
         }
         let reply = match reply {
             Err(_) if self.mutation == Some(Mutation::FaultAsBusy) => Ok(Response::Busy),
@@ -255,7 +214,7 @@ impl Simulation {
     /// Handles the outcome of the machine.
     fn acquired(&mut self, at: usize, task: usize, acquired: AcquireOutcome) {
         self.check_outcome(at, task, &acquired);
-        // A message may grant the lock while a request is in flight.
+        // A read of the key may be in flight, and any request if the client was closed.
         self.forget(RequestOwner::AcquireCall(at, task));
         self.forget(RequestOwner::Listener(at, task));
         let mut facts = match acquired {
@@ -276,7 +235,6 @@ impl Simulation {
         let is_transferred = facts.tenure.is_some();
         match self.mutation {
             Some(Mutation::ClockAfterSend) => facts.sent = now,
-            Some(Mutation::LeaseFromMessage) => facts.sent = facts.sent.max(facts.held_since),
             Some(Mutation::LeaseFromTransfer) if is_transferred => facts.sent = now,
             Some(Mutation::FreshToken) => facts.token = attempt.token.clone(),
             _ => {}
@@ -288,11 +246,9 @@ impl Simulation {
             // The fence was the last holder's.
             self.checker.history(&facts.token).fence = None;
         }
-        let ticket = attempt.ticket.take();
-        if ticket.is_some() {
-            // The callers behind know that the client has the lock, also if no reply said so: the lease was transferred.
-            self.clients[at].last_replies.insert(key.clone(), LastReply::Grant);
-        }
+        let ticket = Some(attempt.machine.take_ticket());
+        // The callers behind know that the client has the lock, also if no reply said so: the lease was transferred.
+        self.clients[at].last_replies.insert(key.clone(), LastReply::Grant);
         let grant = Grant { key, ttl, renew, hold, confirm: None, facts };
         self.begin_hold(at, task, grant, ticket, Some(&attempt));
     }
@@ -310,9 +266,7 @@ impl Simulation {
             last => last,
         };
         let honest = match acquired {
-            AcquireOutcome::Granted(facts) => {
-                last == LastReply::Grant || attempt.is_handed_over || facts.tenure.is_some()
-            }
+            AcquireOutcome::Granted(facts) => last == LastReply::Grant || facts.tenure.is_some(),
             AcquireOutcome::Busy => last == LastReply::Busy && !waits,
             AcquireOutcome::TimedOut { .. } => {
                 let is_behind = attempt.last == LastReply::Nothing;
@@ -320,13 +274,24 @@ impl Simulation {
                 is_held && waits
             }
             AcquireOutcome::Failed(_) => {
-                matches!(last, LastReply::Fault | LastReply::Grant) || attempt.is_handed_over
+                matches!(last, LastReply::Fault | LastReply::Grant)
             }
             // No acquire requires replicas, and all locks are plain.
             AcquireOutcome::NotReplicated { .. } | AcquireOutcome::OtherKind(_) => false,
             AcquireOutcome::Closed => client.closed,
         };
-        let first = attempt.ticket.as_ref().is_none_or(Ticket::is_head);
+        let is_ahead = |other: &AcquireCall| {
+            other.is_in_line()
+                && other.request.key == attempt.request.key
+                && index(&other.token) < index(&attempt.token)
+        };
+        // A caller is passed only if it is overdue, or at the end of a wait in which the server was silent.
+        let has_passed = self.expected.calm
+            && attempt.is_in_line()
+            && client
+                .tasks
+                .iter()
+                .any(|it| matches!(&it.state, State::Acquiring(other) if is_ahead(other)));
         let took = self.now.since(attempt.began);
         let timeout = response_timeout(client.limit, attempt.request.ttl);
         let paused = client.lost_time - attempt.lost_time;
@@ -335,7 +300,7 @@ impl Simulation {
         if !honest {
             self.checker.report("I9 honesty", || format!("{acquired:?} after {last:?}"));
         }
-        if matches!(acquired, AcquireOutcome::Granted(_)) && !first {
+        if matches!(acquired, AcquireOutcome::Granted(_)) && has_passed {
             self.checker.report("order", || format!("c{at} task {task} overtook its own client"));
         }
         if took > bound.saturating_add(Duration::from_millis(50)) {
@@ -373,10 +338,9 @@ impl Simulation {
         let now = client.clock.at(self.now);
         let state = std::mem::replace(&mut client.tasks[task].state, State::Over);
         let State::Acquiring(attempt) = state else { return };
-        if !self.release_orphans(at, &attempt, now) {
-            self.checker.acquire_ended(&attempt.token);
-        }
-        drop(attempt.ticket);
+        self.release_orphans(at, &attempt, now);
+        self.checker.acquire_ended(&attempt.token);
+        drop(attempt);
         self.rest(at, task);
     }
 

@@ -18,7 +18,6 @@ const fn verb(op: &Op) -> &'static str {
         Op::Enter(_) => "enter",
         Op::Leave { retain: None, .. } => "leave",
         Op::Leave { .. } => "leave and retain",
-        Op::Decline { .. } => "decline",
         Op::ReleaseBatch(_) => "release all of",
         Op::Resume { .. } => "resume",
         Op::InspectBatch(_) | Op::InspectLeader(_) => "read",

@@ -25,10 +25,8 @@ pub(in crate::sim) struct TokenHistory {
     pub(in crate::sim) last_stored_at: TrueTime,
     /// The client's clock before the last command that created or extended the key.
     pub(in crate::sim) confirmed: Option<Timestamp>,
-    /// The client's clock before the last *enter* with it, and the time at which the server executed one.
-    pub(in crate::sim) entered: Option<(Timestamp, TrueTime)>,
-    /// The time at which the server handed the lock over to it.
-    pub(in crate::sim) handed_over_at: Option<TrueTime>,
+    /// The time until which its last *enter* keeps its entry alive.
+    pub(in crate::sim) alive_until: TrueTime,
     /// The step in which it joined the server's queue, if it waits there.
     pub(in crate::sim) arrived: Option<u64>,
     /// The number of times that the key was created with it, deleted by its release, and reported as released.
@@ -67,8 +65,7 @@ impl TokenHistory {
             granted_at: TrueTime(0),
             last_stored_at: TrueTime(0),
             confirmed: None,
-            entered: None,
-            handed_over_at: None,
+            alive_until: TrueTime(0),
             arrived: None,
             made: 0,
             deleted: 0,

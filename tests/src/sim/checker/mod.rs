@@ -91,17 +91,6 @@ impl Checker {
         self.end(token, "its acquire was over");
     }
 
-    /// Records that an acquire enters with `token`, which an earlier task of its client may have left to it.
-    pub(super) fn entered_as(&mut self, own: &mut Token, token: &Token) {
-        if index(own) != index(token) {
-            self.acquire_ended(own);
-            let history = self.history(token);
-            (history.acquiring, history.ended_because) = (true, None);
-            *own = token.clone();
-            self.stats.places += 1;
-        }
-    }
-
     pub(super) fn granted(&mut self, token: &Token, lease: Lease, guarded: bool, now: TrueTime) {
         let history = self.history(token);
         (history.acquiring, history.guarded, history.granted_at) = (false, guarded, now);
@@ -184,12 +173,6 @@ impl Checker {
         now: TrueTime,
     ) {
         let before = std::mem::take(&mut self.before);
-        if let (Op::Decline { key, .. }, Ok(Response::HandedOver | Response::KeyMissing)) =
-            (op, reply)
-            && let Some(next) = server.server_key(key, now)
-        {
-            self.handed_over(&next.token, now);
-        }
         for (nth, ((key, token), before)) in
             keys_and_tokens(op).into_iter().zip(&before).enumerate()
         {
@@ -200,23 +183,23 @@ impl Checker {
             };
             let after = server.server_key(key, now);
             self.check_op(op, key, token, response, (before.as_ref(), after.as_ref()));
-            if let (
-                Op::Release { .. } | Op::Leave { .. },
-                Some(Response::Released | Response::HandedOver),
-            ) = (op, response)
+            if let (Op::Release { .. } | Op::Leave { .. }, Some(Response::Released)) =
+                (op, response)
             {
                 self.check_min_hold(token, now);
             }
-            if let (Op::Enter(_) | Op::Leave { .. }, Some(next)) = (op, &after)
+            if let (Op::Enter(_) | Op::Leave { .. } | Op::Release { .. }, Some(next)) = (op, &after)
                 && next.token != *token
                 && before.as_ref().is_none_or(|before| before.token != next.token)
             {
-                self.handed_over(&next.token, now);
+                self.offered(&next.token, now);
+                if let Some(fence) = server.fence_of(key, &next.token, now) {
+                    self.record_fence(index(&next.token), fence);
+                }
             }
-            if let (Op::Enter(_), Some(Response::Queued { .. })) = (op, response) {
+            if let (Op::Enter(entry), Some(Response::Queued { .. })) = (op, response) {
                 let history = self.history(token);
-                let last = history.entered.map_or(sent_at, |(last, _)| last.max(sent_at));
-                history.entered = Some((last, now));
+                history.alive_until = history.alive_until.max(now + entry.lifetime);
             }
             let history = self.history(token);
             history.retained |= response == Some(&Response::Retained);
@@ -228,7 +211,7 @@ impl Checker {
             {
                 history.confirmed = history.confirmed.max(Some(sent_at));
             }
-            // A repeated *enter* sets the TTL anew.
+            // A claim sets the TTL anew.
             if let (
                 Op::Enter(_),
                 Some(Response::AlreadyHeld | Response::GrantedFenced { already_held: true, .. }),
@@ -279,8 +262,7 @@ impl Checker {
                 ) =>
             {
                 let history = &mut self.tokens[name];
-                // An earlier hand-over was given up.
-                (history.made, history.handed_over_at) = (history.made + 1, None);
+                history.made += 1;
                 if matches!(op, Op::Enter(_)) || history.permits.is_some() {
                     self.served.push(name);
                 }
@@ -338,8 +320,7 @@ impl Checker {
                     self.stats.releases += 1;
                 }
                 // A free lock goes to the next waiter, whoever leaves the queue.
-                let is_handed_over = before.is_none() && matches!(op, Op::Leave { .. });
-                if !is_own && !is_handed_over && before != after {
+                if !is_own && before.is_some() && before != after {
                     self.report("I5 release", || {
                         format!("a release of #{name} deleted another's {before:?}")
                     });

@@ -33,14 +33,10 @@ pub struct Stats {
     pub watch_reads: u64,
     /// Messages of the server's queue that reached a client.
     pub messages: u64,
-    /// Locks that the server handed over to the next waiter.
-    pub handovers: u64,
+    /// Locks that the server offered to the next waiter.
+    pub offers: u64,
     /// Leases that a client transferred from one task to the next.
     pub transfers: u64,
-    /// Places in the server's queue that a task left to the next one.
-    pub places: u64,
-    /// Locks that a client declined, because their waiter had left.
-    pub declined: u64,
     /// Reports of the observers of elections.
     pub observations: u64,
     /// Leases that were detached.
@@ -67,10 +63,8 @@ impl Stats {
         self.pushes += other.pushes;
         self.watch_reads += other.watch_reads;
         self.messages += other.messages;
-        self.handovers += other.handovers;
+        self.offers += other.offers;
         self.transfers += other.transfers;
-        self.places += other.places;
-        self.declined += other.declined;
         self.observations += other.observations;
         self.detached += other.detached;
         self.resumed += other.resumed;
