@@ -47,16 +47,17 @@ impl Default for Timeouts {
     }
 }
 
-/// The mechanism by which a waiter learns that a lock is free, and a holder that its key was deleted or overwritten.
+/// The mechanism by which a waiter learns of its turn, and a holder that its key was deleted or overwritten.
 /// Defaults to [`WaitMode::Push`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WaitMode {
-    /// The server pushes an invalidation, if it supports that and the user may use it. Otherwise as
+    /// The server notifies the client, if it tracks keys and the user may use that. Otherwise as
     /// [`WaitMode::Poll`].
     #[default]
     Push,
-    /// The waiter polls the lock, at random intervals of 1 to 100 ms. The holder finds out at its next renewal.
+    /// The waiter keeps its place in the server's queue, and polls with pauses of 1 to 100 ms. The holder finds out at its next
+    /// renewal.
     Poll,
 }
 

@@ -37,20 +37,20 @@ macro_rules! __lock_options {
 
         /// Sets whether clients get the lock in the order of their arrival.
         ///
-        /// Defaults to `true`: the waiter stands in a queue on the server, and whoever releases the lock hands it over.
+        /// Defaults to `true`: the waiter stands in a queue on the server, and a release offers the lock to the first one.
         /// With `false`, it competes for a released lock. Choose that for a key that clients without the queue poll
-        /// for, such as those of other libraries. They find a lock that is handed over free only ten times a second.
+        /// for, such as those of other libraries. A queue leaves the lock free for them at most ten times a second.
         /// A writer that stands in no queue can starve among readers.
         ///
-        /// The option changes nothing where there is no queue: on a quorum, and with
-        /// [`WaitMode::Poll`](crate::WaitMode::Poll).
+        /// The option changes nothing where there is no queue: on a quorum, on a server without scripts, and for a user
+        /// without the rights to it.
         pub fn fair(self, fair: bool) -> Self {
             self.set(|options| Ok($crate::options::LockOptions { fair, ..options }))
         }
 
         /// Makes the caller poll for a busy lock, with a random pause of a half to one and a half times `interval`.
         ///
-        /// Defaults to none: the server notifies the caller. Set it to the pause of another library that polls for the
+        /// Defaults to none: the caller waits in the queue. Set it to the pause of another library that polls for the
         /// same key. Its clients then get an even share of a lock that is nearly always held.
         ///
         /// The caller stands in no queue, neither on the server nor in its client, whatever [`fair`](Self::fair) says.

@@ -53,7 +53,7 @@ pub enum Invalidation<'a> {
     Key(&'a [u8]),
     /// Any key may have changed.
     All,
-    /// The connection is subscribed to the client's channel. From now on, waiters can join the server's queues.
+    /// The connection is subscribed to the client's channel. From now on, its waiters receive hints.
     Subscribed,
     /// In a cluster, the connection is subscribed to the client's channel in this slot.
     SlotSubscribed(u16),

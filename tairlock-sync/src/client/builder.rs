@@ -117,8 +117,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets how the client learns that a lock which another client held is free, and that another client deleted or
-    /// overwrote the key of a held lock.
+    /// Sets how the client learns of its turn at a busy lock, and that another client deleted or overwrote the key of a held
+    /// lock. Waiters keep their order in both modes.
     ///
     /// Defaults to [`WaitMode::Push`]: the server notifies the client, if it tracks keys (`CLIENT TRACKING`) and this
     /// user may use that. The two connections and the thread for it are opened when they are first needed.

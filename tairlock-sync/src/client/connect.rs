@@ -72,8 +72,9 @@ impl ClientBuilder {
     /// whose database or timeouts the client has changed, and the server sees up to twice the pool's size. Locks are in the
     /// database of the pool's URL, whatever a customizer selects.
     ///
-    /// With [`ClientBuilder::url`] or [`ClientBuilder::redis_client`] beside it, renewals have a connection of their own.
-    /// Both must lead to the same server and database, which [`ClientBuilder::build`] checks by a lock with a random key.
+    /// With [`ClientBuilder::url`] or [`ClientBuilder::redis_client`] beside it, renewals and notifications have connections
+    /// of their own; otherwise waiters poll in their queue. Both must lead to the same server and database, which
+    /// [`ClientBuilder::build`] checks by a lock with a random key.
     ///
     /// A command waits for a connection for at most the response timeout, whatever the pool's own timeout is. A connection
     /// that fails or times out is closed.
@@ -114,7 +115,7 @@ impl ClientBuilder {
     /// - Keep a server that lost its data away for the longest TTL.
     /// - Require one more than a bare majority (four of five): then it takes three such losses within two TTLs.
     ///
-    /// Waiters poll, because no one server knows when a lock is free. Fences and values are rejected
+    /// Waiters poll and have no order, because no one server knows when a lock is free. Fences and values are rejected
     /// ([`BackendErrorKind::Unsupported`](crate::BackendErrorKind)): they need one authoritative server.
     ///
     /// Use an odd number of servers, three or five: a fourth tolerates no more failures than three do.

@@ -61,8 +61,8 @@ impl Client {
 impl Election {
     /// Waits until this candidate leads, and returns the guard of its term.
     ///
-    /// Candidates are elected in the order of their calls. The guard renews the term until it is dropped or resigns. After a
-    /// leader's death, the next candidate leads when the TTL ends.
+    /// Candidates are elected in the order of their calls, so a leader that campaigns again goes to the back. The guard renews
+    /// the term until it is dropped or resigns. After a leader's death, the next candidate leads when the TTL ends.
     ///
     /// While a server or the network fails, a replica is absent, or the server has no memory, the call waits, and logs one
     /// warning for the outage. It returns such an error only at the end of its wait.

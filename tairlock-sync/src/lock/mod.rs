@@ -59,7 +59,8 @@ impl Lock {
 
     /// Acquires the lock, and waits while another holder has it.
     ///
-    /// Callers of one client that want the same lock get it in the order of their calls.
+    /// Callers of one client that want the same lock get it in the order of their calls, and clients in the order of their
+    /// arrival ([`Lock::fair`]). The TTL begins after the wait.
     ///
     /// # Errors
     /// - [`Error::TimedOut`]: other holders had the lock for all of the wait ([`Lock::wait`], 3 s by default). If the

@@ -44,7 +44,8 @@ impl Semaphore {
     /// number is [`Error::OtherKind`].
     ///
     /// Set it before a rolling deployment that changes the number. The caller's own number then counts only if the semaphore has
-    /// no holder, or after [`resize`](Self::resize).
+    /// no holder; [`resize`](Self::resize) changes one that is never empty. A caller that wants more permits at once than the
+    /// semaphore has still fails.
     pub fn adopt_permits(self, adopts_permits: bool) -> Self {
         self.set(|options| Ok(LockOptions { adopts_permits, ..options }))
     }
@@ -92,7 +93,8 @@ impl Semaphore {
     /// Changes the number of permits of a semaphore that is in use, and returns the semaphore with the new number.
     ///
     /// Holders keep their permits, even if there are then more than the new number. Programs with the old number fail with
-    /// [`Error::OtherKind`] from then on, until nobody holds a permit. A semaphore that nobody uses has no number yet.
+    /// [`Error::OtherKind`] until nobody holds a permit, unless they [adopt](Self::adopt_permits) the new one. A semaphore that
+    /// nobody uses has no number yet.
     ///
     /// # Errors
     /// [`Error::Backend`] if a server or the network failed; [`Error::OtherKind`]; [`Error::Config`] if `permits` is zero;
@@ -106,7 +108,7 @@ impl Semaphore {
         Ok(resized)
     }
 
-    /// Returns the holders at this moment, and the number of waiters.
+    /// Returns the holders at this moment, and the number of entries in the server's queue.
     ///
     /// # Errors
     /// [`Error::Backend`] if a server or the network failed; [`Error::OtherKind`]; [`Error::Config`]; [`Error::Closed`].

@@ -62,8 +62,8 @@ impl ClientBuilder {
 
     /// Sets the target: the server of this connection, which does not reconnect.
     ///
-    /// Every command is sent on it, renewals too. When it breaks, the client stays broken: prefer
-    /// [`ClientBuilder::redis_client`], or a connection manager. It must have been opened in a runtime that lives as
+    /// Every command is sent on it, renewals too, and waiters poll in their queue. When it breaks, the client stays broken:
+    /// prefer [`ClientBuilder::redis_client`], or a connection manager. It must have been opened in a runtime that lives as
     /// long as the client does.
     pub fn connection(self, connection: MultiplexedConnection) -> Self {
         self.server(Ok(ConnectionSource::Connection(connection)))
@@ -71,8 +71,8 @@ impl ClientBuilder {
 
     /// Sets the target: the server of this connection, which reconnects by itself.
     ///
-    /// Every command is sent on it, renewals too. It must have been opened in a runtime that lives as long as the
-    /// client does.
+    /// Every command is sent on it, renewals too, and waiters poll in their queue. It must have been opened in a runtime
+    /// that lives as long as the client does.
     pub fn connection_manager(self, manager: ConnectionManager) -> Self {
         self.server(Ok(ConnectionSource::Manager(manager)))
     }
@@ -91,7 +91,7 @@ impl ClientBuilder {
     /// - Keep a server that lost its data away for the longest TTL.
     /// - Require one more than a bare majority (four of five): then it takes three such losses within two TTLs.
     ///
-    /// Waiters poll, because no one server knows when a lock is free. Fences and values are rejected
+    /// Waiters poll and have no order, because no one server knows when a lock is free. Fences and values are rejected
     /// ([`BackendErrorKind::Unsupported`](crate::BackendErrorKind)): they need one authoritative server.
     ///
     /// Use an odd number of servers, three or five: a fourth tolerates no more failures than three do.

@@ -103,7 +103,7 @@ impl RwLock {
         self.lock(Permits::WRITE)
     }
 
-    /// Returns the holders at this moment, and the number of waiters.
+    /// Returns the holders at this moment, and the number of entries in the server's queue.
     ///
     /// # Errors
     /// [`Error::Backend`] if a server or the network failed; [`Error::OtherKind`]; [`Error::Config`]; [`Error::Closed`].
