@@ -4,6 +4,8 @@
 
 #[path = "sim/quorum.rs"]
 mod quorum;
+#[path = "sim/waiting.rs"]
+mod waiting;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -24,7 +26,7 @@ fn run_all(first: u64, seeds: u64) -> (Stats, Vec<Failure>) {
         let (mut stats, mut failures) = (Stats::default(), Vec::new());
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= first + seeds || failures.len() > 2 {
+            if seed >= first + seeds || failures.len() > 50 {
                 return (stats, failures);
             }
             match run(seed, None) {
@@ -43,6 +45,9 @@ fn run_all(first: u64, seeds: u64) -> (Stats, Vec<Failure>) {
             all.1.extend(failures);
         }
         all.1.sort_by_key(|failure| failure.seed);
+        for Failure { seed, profile, guarantee, .. } in &all.1 {
+            println!("seed {seed} ({profile:?}) fails: {guarantee}");
+        }
         all
     })
 }
@@ -79,6 +84,7 @@ fn every_guarantee_holds_in_every_seed() {
         stats.messages,
         stats.offers,
         stats.transfers,
+        stats.failovers,
     ];
     assert!(once_each.iter().all(|&n| n * 100 >= seeds), "much never happened: {stats:?}");
 }
@@ -203,6 +209,36 @@ fn finds_connection_that_depends_on_a_caller() {
 #[test]
 fn finds_transferred_lease_measured_from_transfer() {
     finds(Mutation::LeaseFromTransfer, &["I7 accounting", "I2 exclusion"]);
+}
+
+#[test]
+fn finds_offer_taken_for_a_lease() {
+    finds(Mutation::OfferTakenForLease, &["I2 exclusion"]);
+}
+
+#[test]
+fn finds_claim_that_no_replica_has_confirmed() {
+    finds(Mutation::ClaimNotConfirmed, &["I2 exclusion"]);
+}
+
+#[test]
+fn finds_holder_that_stays_queued() {
+    finds(Mutation::HolderStaysQueued, &["I2 exclusion"]);
+}
+
+#[test]
+fn finds_late_claim_that_shortens_a_lease() {
+    finds(Mutation::LateClaimShortens, &["a claim shortens no lease"]);
+}
+
+#[test]
+fn finds_token_used_after_its_release() {
+    finds(Mutation::TokenUsedAgain, &["I6 silence"]);
+}
+
+#[test]
+fn finds_offer_ended_by_another_than_its_waiter() {
+    finds(Mutation::OfferDeclined, &["I2 exclusion"]);
 }
 
 #[test]

@@ -31,6 +31,9 @@ use super::{
 /// The number of a connection. Messages on one connection arrive in the order of sending.
 pub(super) type ConnectionId = usize;
 
+/// The number by which a waker names the lease worker instead of a task.
+pub(super) const WORKER: usize = usize::MAX;
+
 /// The driver that the client imitates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DriverKind {
@@ -99,7 +102,8 @@ pub(super) struct LeaseWorker {
     /// The number of the current alarm; earlier alarms are ignored.
     pub(super) alarm: u64,
     /// Callers and the listener wake the driver by it.
-    pub(super) wakeup: Notification,
+    wakeup: Option<Notification>,
+    waker: Waker,
 }
 
 pub(super) struct Task {
@@ -144,13 +148,6 @@ pub(super) struct AcquireCall {
     pub(super) is_entering: bool,
 }
 
-impl LeaseWorker {
-    fn new(machine: LeaseManager<ConnectionId>, keys: &Keys) -> Self {
-        let wakeup = Notification::new(keys.wake_worker().listen());
-        Self { machine, runs: false, busy: false, alarm: 0, wakeup }
-    }
-}
-
 impl AcquireCall {
     /// Returns whether it stands in its client's line.
     pub(super) fn is_in_line(&self) -> bool {
@@ -168,6 +165,7 @@ impl AcquireCall {
             Ok(Response::Granted | Response::AlreadyHeld | Response::GrantedFenced { .. }) => {
                 Some(LastReply::Grant)
             }
+            Ok(Response::NotReplicated { .. }) => Some(LastReply::Unconfirmed),
             Ok(_) => None,
             Err(_) if self.is_leaving => None,
             // The waiter goes on without the server's queue, and still knows that the lock is held.
@@ -185,6 +183,7 @@ pub(super) enum LastReply {
     Nothing,
     Busy,
     Grant,
+    Unconfirmed,
     Fault,
 }
 
@@ -226,17 +225,33 @@ impl Client {
         let limit = Duration::from_millis(random.pick(&[100, 1_000]));
         let driver_kind =
             random.pick(&[DriverKind::Async, DriverKind::Async, DriverKind::Blocking]);
-        let tasks = (0..random.between(1, 3))
-            .map(|task| {
-                let task = (at, task as usize);
-                let waker = Arc::new(TaskWaker { woken: Arc::clone(woken), task }).into();
-                let jobs = random.between(1, 4) as u32;
-                let (state, unpolled_until) = (State::Resting, TrueTime(0));
-                Task { jobs, state, timer: 0, unpolled_until, waker }
-            })
-            .collect();
-        let keys = Arc::<Keys>::default();
+        let jobs: Vec<u32> =
+            (0..random.between(1, 3)).map(|_| random.between(1, 4) as u32).collect();
         let wait_mode = WaitMode::draw(random, mutation);
+        Self::new(at, driver_kind, wait_mode, limit, Clock::draw(random, ppm), &jobs, woken)
+    }
+
+    /// Creates a client with one task for each number of `jobs`.
+    pub(super) fn new(
+        at: usize,
+        driver_kind: DriverKind,
+        wait_mode: WaitMode,
+        limit: Duration,
+        clock: Clock,
+        jobs: &[u32],
+        woken: &Arc<Woken>,
+    ) -> Self {
+        let waker =
+            |task| Arc::new(TaskWaker { woken: Arc::clone(woken), task: (at, task) }).into();
+        let task = |(task, &jobs)| Task {
+            jobs,
+            state: State::Resting,
+            timer: 0,
+            unpolled_until: TrueTime(0),
+            waker: waker(task),
+        };
+        let tasks = jobs.iter().enumerate().map(task).collect();
+        let keys = Arc::<Keys>::default();
         keys.set_support(if wait_mode.has_queue() {
             QueueSupport::Full
         } else {
@@ -244,16 +259,23 @@ impl Client {
         });
         let invalidations = Invalidations::new(Arc::clone(&keys));
         let watched = wait_mode.has_listener().then(|| Arc::clone(invalidations.watched_keys()));
-        let manager = LeaseManager::new(limit).with_keys(Arc::clone(&keys)).with_watches(watched);
-        Self {
+        let machine = LeaseManager::new(limit).with_keys(Arc::clone(&keys)).with_watches(watched);
+        let mut client = Self {
             driver_kind,
-            clock: Clock::draw(random, ppm),
+            clock,
             limit,
             wait_mode,
             invalidations,
             last_replies: HashMap::new(),
             last_listener: None,
-            lease_worker: LeaseWorker::new(manager, &keys),
+            lease_worker: LeaseWorker {
+                machine,
+                runs: false,
+                busy: false,
+                alarm: 0,
+                wakeup: None,
+                waker: waker(WORKER),
+            },
             keys,
             slots: Default::default(),
             idle: Vec::new(),
@@ -265,6 +287,17 @@ impl Client {
             cut_off_until: TrueTime(0),
             lost_time: Duration::ZERO,
             observer: None,
+        };
+        client.listen_for_worker();
+        client
+    }
+
+    /// Listens for the next notification of the lease worker.
+    pub(super) fn listen_for_worker(&mut self) {
+        let LeaseWorker { wakeup, waker, .. } = &mut self.lease_worker;
+        // The last listener is dropped after the new one exists, as in the driver.
+        while wakeup.insert(Notification::new(self.keys.wake_worker().listen())).is_notified(waker)
+        {
         }
     }
 

@@ -49,6 +49,13 @@ pub(super) struct Observer {
     leader: (Option<usize>, TrueTime),
 }
 
+impl Observer {
+    /// Accepts a lower term than the last one, because the server has lost writes.
+    pub(super) const fn forget_term(&mut self) {
+        self.term = 0;
+    }
+}
+
 impl Simulation {
     /// Begins to observe an election in each client.
     pub(super) fn begin_observers(&mut self) {

@@ -217,6 +217,7 @@ impl Simulation {
             || history.retained
             || history.guarded
             || history.in_flight > 0
+            || history.lease.as_ref().is_some_and(|lease| client.keys.has_lease(lease.token()))
             || client.dead
             || !client.lease_worker.machine.is_idle()
             // Clocks run 1 % apart at most.

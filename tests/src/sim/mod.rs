@@ -20,13 +20,16 @@ mod permits;
 mod profile;
 pub mod random;
 mod release;
+mod replica;
 mod request_owner;
 mod scenario;
+mod script;
 mod server;
 mod server_queue;
 mod simulation;
 mod tasks;
 mod trace;
+mod traps;
 mod unpolled;
 mod workload;
 
@@ -36,7 +39,9 @@ pub use checker::Stats;
 pub use mutations::Mutation;
 pub use profile::Profile;
 pub use scenario::Scenario;
+pub use script::{Absence, Setting};
 
+use checker::Violation;
 use simulation::Simulation;
 
 /// The number of lines of a trace that a failure shows.
@@ -60,34 +65,35 @@ pub struct Failure {
 /// # Errors
 /// The first guarantee that did not hold, with the trace of a second run.
 pub fn run(seed: u64, mutation: Option<Mutation>) -> Result<Stats, Box<Failure>> {
-    let profile = Profile::of(seed);
-    let violation = match Simulation::new(seed, profile, mutation, false).run() {
+    let profile = mutation.and_then(Mutation::profile).unwrap_or(Profile::of(seed));
+    let violation = match Simulation::new(seed, profile, mutation, None, false).run() {
         Ok(stats) => return Ok(stats),
         Err(violation) => violation,
     };
-    let mut again = Simulation::new(seed, profile, mutation, true);
+    let mut again = Simulation::new(seed, profile, mutation, None, true);
     let replayed = again.run();
     let mut trace = again.take_trace();
     if replayed.as_ref().err() != Some(&violation) {
         trace.push(format!("the second run went differently: {replayed:?}"));
     }
-    Err(Box::new(Failure {
-        seed,
-        profile,
-        guarantee: violation.guarantee,
-        what: violation.what,
-        trace,
-    }))
+    Err(Failure::new(seed, profile, violation, trace))
 }
 
 /// Returns the trace of a run, line by line, and its result.
 #[must_use]
 pub fn trace(seed: u64) -> Vec<String> {
-    let mut simulation = Simulation::new(seed, Profile::of(seed), None, true);
+    let mut simulation = Simulation::new(seed, Profile::of(seed), None, None, true);
     let end = simulation.run();
     let mut trace = simulation.take_trace();
     trace.push(format!("{end:?}"));
     trace
+}
+
+impl Failure {
+    fn new(seed: u64, profile: Profile, violation: Violation, trace: Vec<String>) -> Box<Self> {
+        let Violation { guarantee, what } = violation;
+        Box::new(Self { seed, profile, guarantee, what, trace })
+    }
 }
 
 impl fmt::Display for Failure {

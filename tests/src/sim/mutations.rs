@@ -1,6 +1,6 @@
 //! The mutations: bugs planted one at a time, each of which the simulation must find.
 
-use super::scenario::Scenario;
+use super::{profile::Profile, scenario::Scenario};
 
 /// A planted bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +33,18 @@ pub enum Mutation {
     ConnectsInCaller,
     /// A lease that was transferred to the next task is measured from the transfer.
     LeaseFromTransfer,
+    /// A claim finds its token and says "yours", although the key has only the time of the offer.
+    OfferTakenForLease,
+    /// No renewal comes between a claim and the wait for replicas, which then confirms nothing.
+    ClaimNotConfirmed,
+    /// A waiter that holds permits stays in the queue, and the next offer cuts its lease.
+    HolderStaysQueued,
+    /// A claim that arrives after an extension lowers the time.
+    LateClaimShortens,
+    /// An acquire goes on with a token for which a release was sent.
+    TokenUsedAgain,
+    /// A client passes the lock on when it gets a hint for a caller that no longer waits.
+    OfferDeclined,
     /// The server offers the lock to waiters that have died.
     DeadWaitersStay,
     /// A cancelled waiter does not leave the server's queue.
@@ -59,7 +71,7 @@ pub enum Mutation {
 
 impl Mutation {
     /// All mutations.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 31] = [
         Self::ReleaseUnchecked,
         Self::RenewUnchecked,
         Self::RenewalMakesKey,
@@ -74,6 +86,12 @@ impl Mutation {
         Self::NoPush,
         Self::ConnectsInCaller,
         Self::LeaseFromTransfer,
+        Self::OfferTakenForLease,
+        Self::ClaimNotConfirmed,
+        Self::HolderStaysQueued,
+        Self::LateClaimShortens,
+        Self::TokenUsedAgain,
+        Self::OfferDeclined,
         Self::DeadWaitersStay,
         Self::CancelledWaiterStays,
         Self::RefreshLosesPlace,
@@ -87,10 +105,19 @@ impl Mutation {
         Self::ResumptionStays,
     ];
 
+    /// Returns the only profile whose faults show the bug; `None` if several do.
+    pub(super) const fn profile(self) -> Option<Profile> {
+        match self {
+            Self::ClaimNotConfirmed => Some(Profile::Failovers),
+            Self::LateClaimShortens => Some(Profile::Slow),
+            _ => None,
+        }
+    }
+
     /// Returns the scenario that exercises the changed code; `None` if the first one does.
     pub(super) const fn scenario(self) -> Option<Scenario> {
         match self {
-            Self::WriterAsReader => Some(Scenario::ReadWrite),
+            Self::WriterAsReader | Self::HolderStaysQueued => Some(Scenario::ReadWrite),
             Self::TermRepeats | Self::TermBeginsEarly | Self::ObserverMissesChange => {
                 Some(Scenario::Election)
             }

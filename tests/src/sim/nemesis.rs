@@ -31,7 +31,7 @@ impl Simulation {
                 self.degrade_connection(fault)
             }
             FaultKind::Partition => self.clients[at].cut_off_until = until,
-            FaultKind::Crash | FaultKind::CrashEmpty => {
+            FaultKind::Crash | FaultKind::CrashEmpty | FaultKind::Failover => {
                 self.server.down_until = self.now + self.random.ms(1, 400);
                 for connection in 0..self.connections.len() {
                     self.cut(connection, true);
@@ -39,6 +39,9 @@ impl Simulation {
                 }
                 if fault == FaultKind::CrashEmpty {
                     self.server.store = Store::new();
+                }
+                if fault == FaultKind::Failover {
+                    self.promote_replica();
                 }
             }
             FaultKind::ServerPause => self.server.paused_until = until,
@@ -55,7 +58,10 @@ impl Simulation {
                     client.lost_time += until.since(before);
                 }
             }
-            FaultKind::Kill if self.random.chance(400) => self.kill(at),
+            FaultKind::Kill if self.random.chance(400) => {
+                let severed = self.random.chance(500);
+                self.kill(at, severed);
+            }
             FaultKind::Close if self.random.chance(400) => self.close(at),
             FaultKind::Kill | FaultKind::Close => {}
             FaultKind::Delete => {
@@ -112,10 +118,9 @@ impl Simulation {
         }
     }
 
-    /// Kills a client (`kill -9`). Its sent requests may still arrive.
-    fn kill(&mut self, at: usize) {
+    /// Kills a client (`kill -9`). Its sent requests may still arrive, unless its machine is `severed` too.
+    pub(super) fn kill(&mut self, at: usize, severed: bool) {
         self.note(|| format!("c{at} is dead"));
-        let severed = self.random.chance(500);
         for connection in 0..self.connections.len() {
             if self.connections[connection].client == at {
                 self.connections[connection].cut = true;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tairlock::{BackendError, BackendErrorKind};
 use tairlock_core::{
     op::{Op, Response},
-    proto::RequestId,
+    proto::{ConfirmSequence, RequestId},
     time::Timestamp,
 };
 
@@ -13,9 +13,11 @@ use super::{
     client::{ConnectionId, ConnectionRole, DriverKind},
     clock::TrueTime,
     listener::PushMessage,
+    mutations::Mutation,
     request_owner::RequestOwner,
     simulation::{SimEvent, Simulation},
     trace::show,
+    traps::with_first_tokens,
 };
 
 /// The time after which a driver gives up connecting.
@@ -38,6 +40,8 @@ pub(super) struct SimConnection {
     /// The arrival times of the last request and the last reply.
     pub(super) up: TrueTime,
     pub(super) down: TrueTime,
+    /// The time at which the replica has its last write.
+    pub(super) replicated_at: TrueTime,
 }
 
 /// A request in flight to the server.
@@ -61,6 +65,8 @@ pub(super) struct Call {
     pub(super) sent_at: Timestamp,
     /// `None` while it waits for a connection.
     pub(super) connection: Option<ConnectionId>,
+    /// The steps of a confirmed operation, of which `op` is the current one. They have their connection to themselves.
+    sequence: Option<Box<ConfirmSequence>>,
 }
 
 impl Simulation {
@@ -73,19 +79,38 @@ impl Simulation {
         timeout: Duration,
     ) -> u64 {
         let sent_at = self.clients[owner.client()].now(self.now);
+        let sequence = match &op {
+            Op::Confirmed(confirmed) => Some(Box::new(ConfirmSequence::new(confirmed))),
+            _ => None,
+        };
+        let (op, timeout) = sequence.as_ref().map_or((op, timeout), |sequence| sequence.next_op());
+        let op = if self.mutation == Some(Mutation::TokenUsedAgain) {
+            with_first_tokens(&op)
+        } else {
+            op
+        };
         self.checker.decided(&op);
+        self.add_call(Call { owner, id, op, timeout, sent_at, connection: None, sequence })
+    }
+
+    fn add_call(&mut self, call: Call) -> u64 {
         self.next_call += 1;
-        let name = self.next_call;
-        self.calls.insert(name, Call { owner, id, op, timeout, sent_at, connection: None });
-        name
+        self.calls.insert(self.next_call, call);
+        self.next_call
+    }
+
+    /// Returns whether `call` takes a connection from the pool, which it shares with no other call.
+    fn is_pooled(&self, call: &Call) -> bool {
+        let is_blocking = self.clients[call.owner.client()].driver_kind == DriverKind::Blocking;
+        call.sequence.is_some() || (is_blocking && call.owner.role() == ConnectionRole::Commands)
     }
 
     /// Finds the usual connection for a call, or opens one.
     pub(super) fn connect(&mut self, name: u64) {
-        let owner = self.calls[&name].owner;
+        let (owner, is_pooled) = (self.calls[&name].owner, self.is_pooled(&self.calls[&name]));
         let (at, role) = (owner.client(), owner.role());
         let client = &mut self.clients[at];
-        if client.driver_kind == DriverKind::Blocking && role == ConnectionRole::Commands {
+        if is_pooled {
             while let Some(connection) = client.idle.pop() {
                 if !self.connections[connection].broken {
                     return self.send(name, connection);
@@ -138,6 +163,7 @@ impl Simulation {
                 slot.connection = connection;
                 let waits = |call: &Call| {
                     call.connection.is_none()
+                        && call.sequence.is_none()
                         && call.owner.client() == client
                         && call.owner.role() == role
                 };
@@ -169,6 +195,7 @@ impl Simulation {
             drops_replies: false,
             up: self.now,
             down: self.now,
+            replicated_at: self.now,
         });
         self.connections.len() - 1
     }
@@ -180,7 +207,7 @@ impl Simulation {
         let (owner, timeout, op, sent_at) =
             (call.owner, call.timeout, call.op.clone(), call.sent_at);
         let client = owner.client();
-        if let RequestOwner::AcquireCall(client, task) = owner {
+        if let (RequestOwner::AcquireCall(client, task), None) = (owner, &call.sequence) {
             self.record_connection(client, task, connection);
         }
         self.note(|| format!("c{client} sends {} on connection {connection}", show(&op)));
@@ -245,7 +272,14 @@ impl Simulation {
         self.checker.arrived(op);
         let listener =
             (self.connections[connection].role == ConnectionRole::Listener).then_some(connection);
-        let reply = self.execute(op, listener, sent_at);
+        let (reply, replies_at) = match self.wait_for_replica(op, connection) {
+            Some((response, at)) => (Ok(response), at),
+            None => {
+                let reply = self.execute(op, listener, sent_at);
+                self.replicate(connection, reply.as_ref().ok());
+                (reply, self.now)
+            }
+        };
         self.note(|| {
             format!("server: {} of c{client} on connection {connection}: {reply:?}", show(op))
         });
@@ -255,7 +289,7 @@ impl Simulation {
         if closed || self.random.chance(self.fault_plan.lost_replies) {
             return self.note(|| "… and the reply is lost".to_owned());
         }
-        let arrives = (self.now + self.delay()).max(self.connections[connection].down);
+        let arrives = (replies_at + self.delay()).max(self.connections[connection].down);
         self.connections[connection].down = arrives;
         self.at(arrives, SimEvent::Answer { connection, call, reply });
     }
@@ -325,7 +359,14 @@ impl Simulation {
 
     /// Ends a call and passes its reply to its owner.
     fn finish(&mut self, name: u64, reply: Result<Response, BackendError>) {
-        let Some(call) = self.calls.remove(&name) else { return };
+        let Some(mut call) = self.calls.remove(&name) else { return };
+        let reply = match (&mut call.sequence, call.connection) {
+            (Some(sequence), Some(connection)) => match sequence.on_reply(reply) {
+                Some(reply) => reply,
+                None => return self.send_next_step(call, connection),
+            },
+            _ => reply,
+        };
         self.return_connection(&call);
         match call.owner {
             RequestOwner::AcquireCall(client, task) => {
@@ -342,22 +383,37 @@ impl Simulation {
         }
     }
 
+    /// Sends the next step of a confirmed operation.
+    fn send_next_step(&mut self, mut call: Call, connection: ConnectionId) {
+        let Some(sequence) = &mut call.sequence else { return };
+        if let (Some(Mutation::ClaimNotConfirmed), Op::RenewBatch(_)) =
+            (self.mutation, sequence.next_op().0)
+        {
+            sequence.on_reply(Ok(Response::Batch(vec![Ok(Response::Renewed)])));
+        }
+        (call.op, call.timeout) = sequence.next_op();
+        let name = self.add_call(call);
+        self.send(name, connection);
+    }
+
     /// Drops the futures of an owner's calls. Their sent requests still arrive.
     pub(super) fn forget(&mut self, owner: RequestOwner) {
         self.calls.retain(|_, call| call.owner != owner);
     }
 
     fn return_connection(&mut self, call: &Call) {
-        let client = &mut self.clients[call.owner.client()];
-        if let (DriverKind::Blocking, ConnectionRole::Commands, Some(connection)) =
-            (client.driver_kind, call.owner.role(), call.connection)
+        if let Some(connection) = call.connection
+            && self.is_pooled(call)
             && !self.connections[connection].broken
         {
-            client.idle.push(connection);
+            self.clients[call.owner.client()].idle.push(connection);
         }
     }
 
     pub(super) fn delay(&mut self) -> Duration {
+        if let Some(script) = &self.script {
+            return script.setting.round_trip / 2 + Duration::from_micros(20);
+        }
         let fault_plan = self.fault_plan;
         if self.random.chance(fault_plan.delayed) {
             return self.random.ms(0, fault_plan.longest);
@@ -367,6 +423,6 @@ impl Simulation {
 
     /// Returns the delay of a timer or a thread.
     pub(super) fn slack(&mut self) -> Duration {
-        Duration::from_micros(self.random.between(1, 400))
+        Duration::from_micros(if self.script.is_some() { 1 } else { self.random.between(1, 400) })
     }
 }

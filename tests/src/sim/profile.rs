@@ -27,7 +27,9 @@ pub enum Profile {
     DataLoss,
     /// A server whose clock is set forward or back.
     Steps,
-    /// All faults at once.
+    /// A primary that is replaced by a replica which lags. Every lock has `confirm`.
+    Failovers,
+    /// All faults at once, but for failovers.
     Chaos,
 }
 
@@ -40,6 +42,7 @@ pub(super) enum FaultKind {
     Partition,
     Crash,
     CrashEmpty,
+    Failover,
     ServerPause,
     Refuse,
     ClientPause,
@@ -89,7 +92,7 @@ pub(super) struct ExpectedGuarantees {
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Calm,
         Self::Cancelled,
         Self::DropReplies,
@@ -101,6 +104,7 @@ impl Profile {
         Self::Doubled,
         Self::DataLoss,
         Self::Steps,
+        Self::Failovers,
         Self::Chaos,
     ];
 
@@ -122,8 +126,8 @@ impl Profile {
 
     pub(super) fn fault_plan(self, random: &mut Random) -> FaultPlan {
         use FaultKind::{
-            ClientPause, Close, Crash, CrashEmpty, Cut, Delete, DropReplies, DropRequests, Kill,
-            Partition, Refuse, ServerPause, Stall, StepBack, StepForward,
+            ClientPause, Close, Crash, CrashEmpty, Cut, Delete, DropReplies, DropRequests,
+            Failover, Kill, Partition, Refuse, ServerPause, Stall, StepBack, StepForward,
         };
         const SHORT: &[u64] = &[30, 100, 300, 1_000];
         const LONG: &[u64] = &[300, 1_000];
@@ -185,6 +189,12 @@ impl Profile {
             }
             Self::DataLoss => FaultPlan { kinds: &[CrashEmpty, Delete, Delete], ..fair },
             Self::Steps => FaultPlan { kinds: &[StepForward, StepBack, Partition], ..fair },
+            Self::Failovers => FaultPlan {
+                ttls: LONG,
+                kinds: &[Failover, Failover, Cut],
+                lost_replies: 10,
+                ..fair
+            },
             Self::Chaos => FaultPlan {
                 kinds: &[
                     Cut,

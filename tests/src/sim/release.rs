@@ -1,6 +1,6 @@
 //! The end of a guard: release, drop, or a cancelled release; and the lease worker that completes it.
 
-use std::{task::Waker, time::Duration};
+use std::time::Duration;
 
 use tairlock::{BackendError, ReleaseOutcome, Token};
 use tairlock_core::{
@@ -13,9 +13,7 @@ use tairlock_core::{
 };
 
 use super::{
-    client::{
-        AcquireCall, ConnectionId, DriverKind, Ending, Guard, LastReply, Notification, State,
-    },
+    client::{AcquireCall, ConnectionId, DriverKind, Ending, Guard, LastReply, State},
     mutations::Mutation,
     request_owner::RequestOwner,
     simulation::{SimEvent, Simulation},
@@ -169,18 +167,6 @@ impl Simulation {
         if !std::mem::replace(&mut self.clients[at].lease_worker.runs, true) {
             let when = self.now + self.slack();
             self.at(when, SimEvent::LeaseManager { client: at, alarm: None });
-        }
-    }
-
-    /// Wakes the lease workers that a caller or a listener has notified.
-    pub(super) fn wake_workers(&mut self) {
-        for at in 0..self.clients.len() {
-            let client = &mut self.clients[at];
-            if client.lease_worker.wakeup.is_notified(Waker::noop()) {
-                client.lease_worker.wakeup = Notification::new(client.keys.wake_worker().listen());
-                let when = self.now + self.slack();
-                self.at(when, SimEvent::LeaseManager { client: at, alarm: None });
-            }
         }
     }
 

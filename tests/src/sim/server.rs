@@ -13,12 +13,14 @@ use super::{
     client::ConnectionId,
     clock::{Clock, TrueTime},
     mutations::Mutation,
+    replica::Replica,
 };
 
 #[derive(Debug)]
 pub(super) struct SimServer {
     pub(super) store: Store,
     pub(super) clock: Clock,
+    pub(super) replica: Option<Replica>,
     /// Neither reachable nor running until then.
     pub(super) down_until: TrueTime,
     /// Paused until then; requests that arrive wait.
@@ -27,7 +29,7 @@ pub(super) struct SimServer {
     pub(super) refusing: Option<(TrueTime, &'static str)>,
     /// The connection that is subscribed to each channel.
     pub(super) subscribers: BTreeMap<PubSubChannel, ConnectionId>,
-    /// All waiters, for the mutation that keeps dead ones.
+    /// The entries that a mutation keeps.
     pub(super) entries: Vec<QueueEntry>,
     /// The number of the last term, for the mutation that repeats it.
     pub(super) last_term: Option<u64>,
@@ -46,6 +48,7 @@ impl SimServer {
         Self {
             store: Store::new(),
             clock,
+            replica: None,
             down_until: TrueTime(0),
             paused_until: TrueTime(0),
             refusing: None,
@@ -96,7 +99,20 @@ impl SimServer {
         if self.mutation == Some(Mutation::TermBeginsEarly) {
             self.end_term_early(op, local);
         }
+        if self.mutation == Some(Mutation::HolderStaysQueued) {
+            self.keep_holders_queued(op, local);
+        }
         match (self.mutation, op) {
+            (Some(Mutation::OfferTakenForLease), Op::Enter(entry))
+                if self.is_claim(entry, local) =>
+            {
+                self.claim_by_attempt(entry, local)
+            }
+            (Some(Mutation::LateClaimShortens), Op::Enter(entry))
+                if self.is_claim(entry, local) =>
+            {
+                self.claim_and_set_ttl(entry, local)
+            }
             (
                 Some(Mutation::ReleaseUnchecked),
                 Op::Release { key, .. } | Op::Leave { key, retain: None, .. },
@@ -137,7 +153,11 @@ impl SimServer {
         }
     }
 
-    fn renew(&mut self, renewal: &Renewal, local: Timestamp) -> Result<Response, BackendError> {
+    pub(super) fn renew(
+        &mut self,
+        renewal: &Renewal,
+        local: Timestamp,
+    ) -> Result<Response, BackendError> {
         match self.store.apply(&Op::RenewBatch(vec![renewal.clone()]), local)? {
             Response::Batch(mut responses) => responses.remove(0),
             other => Ok(other),

@@ -3,6 +3,7 @@
 use tairlock::{BackendError, Key, Token};
 use tairlock_core::{
     key::slot::{fence_key, queue_key},
+    lease::fence::decode_record,
     op::{EnterMode, Op, QueueEntry, QueueMessage, Response},
     proto::Invalidation,
     time::Timestamp,
@@ -15,6 +16,7 @@ use super::{
     listener::PushMessage,
     mutations::Mutation,
     random::Random,
+    script::Script,
     server::SimServer,
     simulation::Simulation,
 };
@@ -72,7 +74,8 @@ impl Simulation {
         let after = self.server.permits_of(op, self.now);
         self.checker.permits_changed(op, reply.as_ref().ok(), (&before, &after), self.now);
         self.checker.executed(op, &reply, sent_at, &self.server, self.now);
-        self.checker.check_arrival(op, &reply, self.expected.calm);
+        let has_absences = self.script.as_ref().is_some_and(Script::has_absences);
+        self.checker.check_arrival(op, &reply, self.expected.calm && !has_absences);
         self.notify();
         reply
     }
@@ -89,6 +92,9 @@ impl Simulation {
     pub(super) fn on_queue_message(&mut self, at: usize, message: QueueMessage) {
         self.checker.stats.messages += 1;
         self.note(|| format!("c{at} receives a hint for {:?}", message.waiter));
+        if self.mutation == Some(Mutation::OfferDeclined) {
+            self.decline(&message);
+        }
         self.on_invalidation(at, Invalidation::Message(&message));
     }
 }
@@ -105,8 +111,9 @@ impl SimServer {
                 }
                 let waiting = self.entries.iter().filter(|entry| entry.key == *key);
                 for entry in waiting {
-                    let (mode, channel) = (EnterMode::Refresh, None);
-                    let refresh = Op::Enter(QueueEntry { mode, channel, ..entry.clone() });
+                    entry.channel.iter().for_each(|channel| self.store.subscribe(channel.clone()));
+                    let refresh =
+                        Op::Enter(QueueEntry { mode: EnterMode::Refresh, ..entry.clone() });
                     _ = self.store.apply(&refresh, local);
                 }
             }
@@ -129,12 +136,11 @@ impl SimServer {
         self.store.apply(&Op::Enter(QueueEntry { mode, ..entry.clone() }), local)
     }
 
-    /// Returns the last fence of `key`, if it was issued to `token`.
-    pub(super) fn fence_of(&self, key: &Key, token: &Token, now: TrueTime) -> Option<u64> {
+    /// Returns the last fence of `key`, and the token to which it was issued.
+    pub(super) fn last_fence(&self, key: &Key, now: TrueTime) -> Option<(u64, &[u8])> {
         let record = self.store.token(&fence_key(key), self.clock.at(now)).ok()??;
-        let record = std::str::from_utf8(record.as_bytes()).ok()?;
-        let (fence, owner) = record.split_once(|it: char| !it.is_ascii_digit())?;
-        fence.parse().ok().filter(|_| owner.as_bytes() == token.as_bytes())
+        let (fence, owner) = decode_record(record.as_bytes())?;
+        Some((std::str::from_utf8(fence).ok()?.parse().ok()?, owner))
     }
 
     /// Returns the end of the queue of `key`, if there is one.

@@ -7,7 +7,7 @@ use tairlock_core::op::Response;
 
 use super::{
     checker::{Checker, Stats, Violation},
-    client::{Client, ConnectionId, ConnectionRole, State, Woken},
+    client::{Client, ConnectionId, ConnectionRole, State, WORKER, Woken},
     clock::{Clock, TrueTime},
     detached::DetachedCopy,
     event_queue::EventQueue,
@@ -16,7 +16,9 @@ use super::{
     network::{Call, RequestMessage, SimConnection},
     profile::{ExpectedGuarantees, FaultPlan, Profile},
     random::Random,
+    replica::Replica,
     scenario::Scenario,
+    script::{HOUR_MS, Script},
     server::SimServer,
 };
 
@@ -35,6 +37,8 @@ pub(super) struct Simulation {
     pub(super) now: TrueTime,
     pub(super) keys: Vec<Key>,
     pub(super) scenario: Scenario,
+    /// The workload, if it is not random.
+    pub(super) script: Option<Script>,
     /// Detached leases that a client can resume.
     pub(super) detached: Vec<DetachedCopy>,
     pub(super) server: SimServer,
@@ -126,18 +130,26 @@ impl Simulation {
         seed: u64,
         profile: Profile,
         mutation: Option<Mutation>,
+        script: Option<Script>,
         traced: bool,
     ) -> Self {
         let mut random = Random::new(seed.wrapping_mul(0x2545_f491_4f6c_dd1d) ^ 0x7461_6972);
-        let fault_plan = profile.fault_plan(&mut random);
+        let mut fault_plan = profile.fault_plan(&mut random);
+        if script.is_some() {
+            fault_plan.ttls = &[HOUR_MS];
+        }
         let woken = Arc::<Woken>::default();
         let keys: Vec<Key> = (0..random.between(1, 2))
             .map(|nth| Key::new(format!("k{nth}")).expect("short"))
             .collect();
-        let server = SimServer::new(Clock::draw(&mut random, fault_plan.ppm), mutation);
-        let clients = (0..random.between(2, 3))
-            .map(|at| Client::draw(at as usize, &mut random, fault_plan.ppm, mutation, &woken))
-            .collect();
+        let mut server = SimServer::new(Clock::draw(&mut random, fault_plan.ppm), mutation);
+        server.replica = (profile == Profile::Failovers).then(|| Replica::of(&server.store));
+        let clients = match &script {
+            Some(script) => script.clients(&woken),
+            None => (0..random.between(2, 3))
+                .map(|at| Client::draw(at as usize, &mut random, fault_plan.ppm, mutation, &woken))
+                .collect(),
+        };
         let mut simulation = Self {
             mutation,
             expected: profile.expected(),
@@ -146,7 +158,10 @@ impl Simulation {
             now: TrueTime(0),
             checker: Checker::new(keys.len(), profile.expected().exclusion),
             keys,
-            scenario: Scenario::of(seed, mutation),
+            scenario: script
+                .as_ref()
+                .map_or(Scenario::of(seed, mutation), |it| it.setting.scenario),
+            script,
             detached: Vec::new(),
             server,
             clients,
@@ -163,6 +178,12 @@ impl Simulation {
     }
 
     fn begin(&mut self) {
+        if let Some(script) = &self.script {
+            return script
+                .arrivals()
+                .into_iter()
+                .for_each(|((client, task), at)| self.set_timer(client, task, at));
+        }
         for client in 0..self.clients.len() {
             for task in 0..self.clients[client].tasks.len() {
                 let at = self.now + self.random.ms(0, 50);
@@ -194,10 +215,19 @@ impl Simulation {
             self.handle(what);
             for (client, task) in self.woken.take() {
                 let at = self.now + self.slack();
-                self.at(at, SimEvent::Woken { client, task });
+                if task == WORKER {
+                    self.clients[client].listen_for_worker();
+                    self.at(at, SimEvent::LeaseManager { client, alarm: None });
+                } else {
+                    self.at(at, SimEvent::Woken { client, task });
+                }
             }
-            self.wake_workers();
-            self.check();
+            match &self.script {
+                Some(script) if script.is_over() => return self.result(),
+                // The lock stays free for as long as the script measures.
+                Some(script) if script.has_absences() => {}
+                _ => self.check(),
+            }
             if self.checker.violation.is_none() && self.is_over() {
                 self.check_end();
                 break;
@@ -212,6 +242,10 @@ impl Simulation {
         if !self.is_over() {
             self.check_finished(self.now);
         }
+        self.result()
+    }
+
+    fn result(&mut self) -> Result<Stats, Violation> {
         match self.checker.violation.take() {
             Some(violation) => Err(violation),
             None => Ok(self.checker.stats),

@@ -42,7 +42,8 @@ impl Simulation {
 
     pub(super) fn rest(&mut self, client: usize, task: usize) {
         self.clients[client].tasks[task].state = State::Resting;
-        let pause = if self.random.chance(400) { Duration::ZERO } else { self.random.ms(0, 300) };
+        let at_once = self.script.is_some() || self.random.chance(400);
+        let pause = if at_once { Duration::ZERO } else { self.random.ms(0, 300) };
         let at = self.now + pause + self.slack();
         self.set_timer(client, task, at);
     }
@@ -124,6 +125,8 @@ impl Simulation {
                 Step::Send { id, op, timeout, .. } => {
                     attempt.is_leaving = matches!(op, Op::Leave { .. } | Op::Release { .. });
                     attempt.is_entering = matches!(op, Op::Enter(_));
+                    // Its connection is gone afterwards, and a release on another one may overtake it.
+                    attempt.used_several |= matches!(op, Op::Confirmed(_));
                     let op = if mutation == Some(Mutation::FreshToken) {
                         self.with_fresh_token(at, task, op)
                     } else {
@@ -201,7 +204,9 @@ impl Simulation {
         let State::Acquiring(attempt) = &mut client.tasks[task].state else { return };
         if let Some(news) = attempt.news(&reply) {
             attempt.last = news;
-            client.last_replies.insert(attempt.request.key.clone(), news);
+            if news != LastReply::Unconfirmed {
+                client.last_replies.insert(attempt.request.key.clone(), news);
+            }
         }
         let reply = match reply {
             Err(_) if self.mutation == Some(Mutation::FaultAsBusy) => Ok(Response::Busy),
@@ -231,7 +236,7 @@ impl Simulation {
         let now = client.clock.at(self.now);
         let state = std::mem::replace(&mut client.tasks[task].state, State::Over);
         let State::Acquiring(mut attempt) = state else { return };
-        let LockOptions { key, ttl, renew, hold, .. } = attempt.request.clone();
+        let LockOptions { key, ttl, renew, hold, confirm, .. } = attempt.request.clone();
         let is_transferred = facts.tenure.is_some();
         match self.mutation {
             Some(Mutation::ClockAfterSend) => facts.sent = now,
@@ -249,7 +254,7 @@ impl Simulation {
         let ticket = Some(attempt.machine.take_ticket());
         // The callers behind know that the client has the lock, also if no reply said so: the lease was transferred.
         self.clients[at].last_replies.insert(key.clone(), LastReply::Grant);
-        let grant = Grant { key, ttl, renew, hold, confirm: None, facts };
+        let grant = Grant { key, ttl, renew, hold, confirm, facts };
         self.begin_hold(at, task, grant, ticket, Some(&attempt));
     }
 
@@ -276,8 +281,9 @@ impl Simulation {
             AcquireOutcome::Failed(_) => {
                 matches!(last, LastReply::Fault | LastReply::Grant)
             }
-            // No acquire requires replicas, and all locks are plain.
-            AcquireOutcome::NotReplicated { .. } | AcquireOutcome::OtherKind(_) => false,
+            AcquireOutcome::NotReplicated { .. } => last == LastReply::Unconfirmed,
+            // All locks of a run are of one kind.
+            AcquireOutcome::OtherKind(_) => false,
             AcquireOutcome::Closed => client.closed,
         };
         let is_ahead = |other: &AcquireCall| {

@@ -1,4 +1,4 @@
-//! Futures that are polled for a while, then kept, and dropped later. No other caller may depend on them.
+//! Futures that are polled for a while, then kept, and dropped or polled again later. No other caller may depend on them.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ impl Simulation {
     pub(super) fn end_polls(&mut self, at: usize, task: usize) {
         let of = &mut self.clients[at].tasks[task];
         let State::Acquiring(attempt) = &mut of.state else { return };
-        // If it is polled once more, it is dropped.
+        attempt.polls_left = None;
         let kept_for = std::mem::take(&mut attempt.kept_for);
         // It waits for nothing meanwhile.
         attempt.began = self.now + kept_for;
@@ -33,7 +33,16 @@ impl Simulation {
         of.unpolled_until = self.now + kept_for;
         let (job, until) = (of.jobs, of.unpolled_until);
         self.note(|| format!("c{at} task {task}: its acquire is not polled for {kept_for:?}"));
-        self.at(until, SimEvent::Cancel { client: at, task, job });
+        // Polled again, it finds replies from before the lease manager has withdrawn its token.
+        let goes_on = self.random.chance(500);
+        self.at(
+            until,
+            if goes_on {
+                SimEvent::Woken { client: at, task }
+            } else {
+                SimEvent::Cancel { client: at, task, job }
+            },
+        );
     }
 
     /// Returns whether the future of a task is kept and not polled.

@@ -15,6 +15,7 @@ use super::{
     checker::index,
     client::{AcquireCall, DriverKind, Ending, Guard, GuardedBody, State},
     permits,
+    replica::CONFIRM,
     scenario::Scenario,
     simulation::Simulation,
 };
@@ -27,7 +28,11 @@ const BURST: Duration = Duration::from_millis(30);
 impl Simulation {
     /// Returns a random lock: the number of its key, and the options.
     pub(super) fn random_options(&mut self) -> (usize, LockOptions) {
+        if let Some(script) = &self.script {
+            return (0, script.options(self.keys[0].clone()));
+        }
         let key = self.random.below(self.keys.len());
+        let confirm = self.server.replica.as_ref().map(|_| CONFIRM);
         let longest = self.fault_plan.ttls.iter().max().copied().unwrap_or_default();
         let ttl = self.random.pick(self.fault_plan.ttls);
         let ttl = Duration::from_millis(if self.is_burst() { longest } else { ttl });
@@ -41,13 +46,28 @@ impl Simulation {
         if self.scenario == Scenario::Election {
             let options = campaign(self.keys[key].clone()).ttl(ttl).expect("within limits");
             let wait = if self.random.chance(700) { options.wait } else { wait };
-            return (key, LockOptions { wait, ..options });
+            return (key, LockOptions { wait, confirm, ..options });
         }
         let options = LockOptions::new(self.keys[key].clone()).ttl(ttl).expect("within limits");
         let permits = permits::draw(self.scenario.kind(), &mut self.random);
         // Of several grants in one step, the reply comes before the messages, and the checker expects one order.
         let fence = fence && permits.is_none_or(|wanted| wanted.count == wanted.kind.capacity());
-        (key, LockOptions { wait, renew, hold, fence, permits, ..options })
+        let poll_interval = self.random.chance(70).then(|| self.random.ms(1, 100));
+        let fair = !self.random.chance(50);
+        (
+            key,
+            LockOptions {
+                wait,
+                renew,
+                fair,
+                poll_interval,
+                hold,
+                fence,
+                confirm,
+                permits,
+                ..options
+            },
+        )
     }
 
     /// Returns whether all tasks want the same lease for a moment. Then a client transfers it among its tasks.
@@ -94,6 +114,12 @@ impl Simulation {
     }
 
     fn begin_body(&mut self, at: usize, task: usize, guard: Guard, ttl: Ttl, renewed: bool) {
+        if let Some(script) = &mut self.script {
+            let until = script.record_grant(at, task, self.now);
+            let body = GuardedBody { guard, until, ending: Ending::Release, lost: None, renewed };
+            self.clients[at].tasks[task].state = State::GuardedBody(Box::new(body));
+            return self.poll_body(at, task);
+        }
         let most = u64::try_from(ttl.as_duration().as_millis()).unwrap_or(u64::MAX) * 2;
         let most = if self.random.chance(300) { most } else { most / 8 };
         let most = if self.is_burst() { most.min(2) } else { most };
@@ -156,10 +182,12 @@ impl Simulation {
         if self.now >= until {
             return self.end_body(at, task);
         }
-        if self.random.chance(100) {
+        if self.script.is_none() && self.random.chance(100) {
             self.extend(at, &lease, handle, now);
         }
-        let next = (self.now + self.random.ms(1, 60)).min(until) + self.slack();
+        let pause =
+            if self.script.is_some() { until.since(self.now) } else { self.random.ms(1, 60) };
+        let next = (self.now + pause).min(until) + self.slack();
         self.set_timer(at, task, next);
     }
 
@@ -174,6 +202,7 @@ impl Simulation {
     }
 
     fn end_body(&mut self, at: usize, task: usize) {
+        self.begin_absences();
         let State::GuardedBody(holding) = &self.clients[at].tasks[task].state else { return };
         match holding.ending {
             Ending::Drop => self.drop_guard(at, task),

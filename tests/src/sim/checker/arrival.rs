@@ -1,7 +1,7 @@
 //! The guarantee that the server's queue serves waiters in the order of their arrival.
 
 use tairlock::BackendError;
-use tairlock_core::op::{Op, Response};
+use tairlock_core::op::{EnterMode, Op, QueueEntry, Response};
 
 use super::{Checker, index};
 use crate::sim::server::keys_and_tokens;
@@ -18,18 +18,25 @@ impl Checker {
         for (_, token) in keys_and_tokens(op) {
             let arrived = &mut self.tokens[index(token)].arrived;
             match (op, reply) {
-                (Op::Enter(_), Ok(Response::Queued { .. })) => {
-                    arrived.get_or_insert(self.stats.steps);
+                (Op::Enter(entry), Ok(Response::Queued { server_time, .. })) => {
+                    // A caller keeps the time of an earlier entry: its own, or that of its client's line.
+                    let earlier =
+                        if let EnterMode::Join(earlier) = entry.mode { earlier } else { None };
+                    arrived.get_or_insert(earlier.unwrap_or(*server_time));
                 }
                 (Op::Enter(_), Ok(Response::NotQueued))
                 | (Op::Leave { .. } | Op::Release { .. }, Ok(_)) => *arrived = None,
                 _ => {}
             }
         }
+        let joins_at = match op {
+            Op::Enter(QueueEntry { mode: EnterMode::Join(Some(earlier)), .. }) => *earlier,
+            _ => u64::MAX,
+        };
         // Several waiters may be served in one step.
         let served: Vec<_> = std::mem::take(&mut self.served)
             .into_iter()
-            .map(|name| (name, self.tokens[name].arrived.take().unwrap_or(self.stats.steps)))
+            .map(|name| (name, self.tokens[name].arrived.take().unwrap_or(joins_at)))
             .collect();
         for (name, arrived) in served {
             let key = self.tokens[name].key;

@@ -21,6 +21,12 @@ impl Checker {
         }
     }
 
+    /// Forgets the fences of `key` after `last`, which a failover has lost. Those that a holder has received stay.
+    pub(in crate::sim) fn forget_fences(&mut self, key: usize, last: Option<u64>) {
+        let unused = self.tokens.iter_mut().filter(|of| of.key == key && of.lease.is_none());
+        unused.for_each(|of| _ = of.fence.take_if(|fence| Some(*fence) > last));
+    }
+
     /// Checks that a grant reports the last fence issued for its token.
     pub(in crate::sim) fn check_fence(&mut self, token: &Token, fence: Option<u64>) {
         let issued = self.history(token).fence;

@@ -27,7 +27,7 @@ pub(in crate::sim) struct TokenHistory {
     pub(in crate::sim) confirmed: Option<Timestamp>,
     /// The time until which its last *enter* keeps its entry alive.
     pub(in crate::sim) alive_until: TrueTime,
-    /// The step in which it joined the server's queue, if it waits there.
+    /// Its time of arrival in the server's queue, if it waits there.
     pub(in crate::sim) arrived: Option<u64>,
     /// The number of times that the key was created with it, deleted by its release, and reported as released.
     pub(in crate::sim) made: u32,

@@ -5,7 +5,7 @@ mod fences;
 mod history;
 mod stats;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use tairlock::{BackendError, Key, Lease, LeaseState, ReleaseOutcome, Token, Ttl};
 use tairlock_core::{
@@ -45,6 +45,8 @@ pub(super) struct Checker {
     pub(super) served: Vec<usize>,
     /// The last term of each election.
     pub(super) terms: Vec<u64>,
+    /// The tokens for which a release was sent.
+    given_up: HashSet<Token>,
     before: Vec<Option<ServerKey>>,
     pub(super) stats: Stats,
 }
@@ -134,11 +136,14 @@ impl Checker {
     /// Checks an `op` that a machine wants to send. Its earlier requests may still wait for a connection.
     pub(super) fn decided(&mut self, op: &Op) {
         if let Op::Release { .. } | Op::Retain(_) | Op::ReleaseBatch(_) | Op::Leave { .. } = op {
-            return;
+            return self
+                .given_up
+                .extend(keys_and_tokens(op).into_iter().map(|(_, token)| token.clone()));
         }
         for (_, token) in keys_and_tokens(op) {
             let name = index(token);
-            if let Some(why) = self.tokens[name].ended_because {
+            let given_up = self.given_up.contains(token).then_some("its release was sent");
+            if let Some(why) = self.tokens[name].ended_because.or(given_up) {
                 self.report("I6 silence", || {
                     format!("{} is sent although {why}", super::trace::show(op))
                 });
@@ -193,7 +198,9 @@ impl Checker {
                 && before.as_ref().is_none_or(|before| before.token != next.token)
             {
                 self.offered(&next.token, now);
-                if let Some(fence) = server.fence_of(key, &next.token, now) {
+                if let Some((fence, owner)) = server.last_fence(key, now)
+                    && owner == next.token.as_bytes()
+                {
                     self.record_fence(index(&next.token), fence);
                 }
             }
@@ -276,6 +283,11 @@ impl Checker {
                     )
                 );
                 self.stats.found_again += u64::from(again);
+                if is_own && after.map(|it| it.expires) < before.map(|it| it.expires) {
+                    self.report("a claim shortens no lease", || {
+                        format!("#{name}: {before:?} became {after:?}")
+                    });
+                }
             }
             Op::RenewBatch(_) => {
                 self.stats.renewals += u64::from(response == Some(&Response::Renewed));

@@ -37,6 +37,8 @@ pub struct Stats {
     pub offers: u64,
     /// Leases that a client transferred from one task to the next.
     pub transfers: u64,
+    /// Replicas that replaced their primary.
+    pub failovers: u64,
     /// Reports of the observers of elections.
     pub observations: u64,
     /// Leases that were detached.
@@ -65,6 +67,7 @@ impl Stats {
         self.messages += other.messages;
         self.offers += other.offers;
         self.transfers += other.transfers;
+        self.failovers += other.failovers;
         self.observations += other.observations;
         self.detached += other.detached;
         self.resumed += other.resumed;
