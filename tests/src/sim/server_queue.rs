@@ -16,7 +16,6 @@ use super::{
     listener::PushMessage,
     mutations::Mutation,
     random::Random,
-    script::Script,
     server::SimServer,
     simulation::Simulation,
 };
@@ -74,8 +73,7 @@ impl Simulation {
         let after = self.server.permits_of(op, self.now);
         self.checker.permits_changed(op, reply.as_ref().ok(), (&before, &after), self.now);
         self.checker.executed(op, &reply, sent_at, &self.server, self.now);
-        let has_absences = self.script.as_ref().is_some_and(Script::has_absences);
-        self.checker.check_arrival(op, &reply, self.expected.calm && !has_absences);
+        self.checker.check_arrival(op, &reply, self.expected.calm);
         self.notify();
         reply
     }

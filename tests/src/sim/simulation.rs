@@ -138,6 +138,9 @@ impl Simulation {
         if script.is_some() {
             fault_plan.ttls = &[HOUR_MS];
         }
+        let mut expected = profile.expected();
+        // Absent waiters are passed.
+        expected.calm &= !script.as_ref().is_some_and(Script::has_absences);
         let woken = Arc::<Woken>::default();
         let keys: Vec<Key> = (0..random.between(1, 2))
             .map(|nth| Key::new(format!("k{nth}")).expect("short"))
@@ -152,11 +155,11 @@ impl Simulation {
         };
         let mut simulation = Self {
             mutation,
-            expected: profile.expected(),
+            expected,
             fault_plan,
             random,
             now: TrueTime(0),
-            checker: Checker::new(keys.len(), profile.expected().exclusion),
+            checker: Checker::new(keys.len(), expected.exclusion),
             keys,
             scenario: script
                 .as_ref()

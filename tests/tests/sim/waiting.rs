@@ -40,13 +40,12 @@ fn clients_in_a_loop_take_turns_in_the_order_of_arrival() {
     }
 }
 
-fn check_delay(count: usize, first_hold: Duration, limit: Duration) {
-    for setting in settings(&[Scenario::Lock, Scenario::Semaphore], first_hold) {
+fn check_delay(count: usize, settings: Vec<Setting>, limit: Duration) {
+    for setting in settings {
         for absence in ABSENCES {
             let case = format!("{setting:?}, {absence:?}");
             let delay =
                 setting.delay_behind(count, absence).unwrap_or_else(|it| panic!("{case}: {it}"));
-            println!("{count} {case}: {delay:?}");
             assert!(delay < limit, "{case}: {delay:?}");
         }
     }
@@ -56,11 +55,14 @@ fn check_delay(count: usize, first_hold: Duration, limit: Duration) {
 fn absent_waiter_costs_the_next_under_two_seconds() {
     // Waiters refresh their entries once a second, and the release meets each part of that.
     for first_hold in (700..1_700).step_by(50) {
-        check_delay(1, ms(first_hold), ms(2_000));
+        check_delay(1, settings(&[Scenario::Lock, Scenario::Semaphore], ms(first_hold)), ms(2_000));
     }
 }
 
 #[test]
 fn five_hundred_absent_waiters_cost_the_next_under_three_seconds() {
-    check_delay(500, ms(700), ms(3_000));
+    // These runs are long, and clients near the server wait less.
+    let mut far = settings(&[Scenario::Lock, Scenario::Semaphore], ms(700));
+    far.retain(|setting| !setting.round_trip.is_zero());
+    check_delay(500, far, ms(3_000));
 }
