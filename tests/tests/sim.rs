@@ -20,6 +20,10 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 /// Runs so many seeds from `first` on, on every core.
+#[expect(
+    clippy::print_stdout,
+    reason = "a test shows the trace of its first failure, and this list of all"
+)]
 fn run_all(first: u64, seeds: u64) -> (Stats, Vec<Failure>) {
     let next = AtomicU64::new(first);
     let work = || {

@@ -142,6 +142,10 @@ pub(super) struct AcquireCall {
     /// The time for which it is then kept before it is dropped.
     pub(super) kept_for: Duration,
     pub(super) last: LastReply,
+    /// Whether a request got no reply, and whether the token was given up after that. The request may still store it, so a later
+    /// "busy" proves no other holder.
+    pub(super) has_lost_reply: bool,
+    pub(super) may_block_itself: bool,
     /// Whether its last request gives up the token. An error then says nothing about the lock.
     pub(super) is_leaving: bool,
     /// Whether its last request enters the server's queue.

@@ -212,7 +212,8 @@ impl Simulation {
 impl SimServer {
     /// Ends a term shortly before its time is over, if another candidate wants to lead.
     pub(super) fn end_term_early(&mut self, op: &Op, local: Timestamp) {
-        if let Op::AcquireFenced { key, .. } | Op::Enter(QueueEntry { key, .. }) = op
+        if let Op::AcquireFenced { key, token, .. } | Op::Enter(QueueEntry { key, token, .. }) = op
+            && self.store.token(key, local) != Ok(Some(token))
             && self.store.expires(key, local).is_some_and(|end| end.since(local) < EARLY)
         {
             self.store.delete(key, local);

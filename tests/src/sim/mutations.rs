@@ -105,10 +105,11 @@ impl Mutation {
         Self::ResumptionStays,
     ];
 
-    /// Returns the only profile whose faults show the bug; `None` if several do.
+    /// Returns the profile whose faults show the bug; `None` if the seed selects it.
     pub(super) const fn profile(self) -> Option<Profile> {
         match self {
             Self::ClaimNotConfirmed => Some(Profile::Failovers),
+            Self::FreshToken => Some(Profile::DropReplies),
             Self::LateClaimShortens => Some(Profile::Slow),
             _ => None,
         }

@@ -112,7 +112,9 @@ impl Simulation {
         match self.mutation {
             Some(Mutation::NoRollBack) => orphaned.clear(),
             Some(Mutation::CancelledWaiterStays) if *last == LastReply::Busy => orphaned.clear(),
-            Some(Mutation::FreshToken) => orphaned.fill(attempt.token.clone()),
+            Some(Mutation::FreshToken) if *last != LastReply::Grant => {
+                orphaned.fill(attempt.token.clone())
+            }
             _ => {}
         }
         let (channel, resend) = match (self.mutation, self.clients[at].driver_kind) {

@@ -86,6 +86,8 @@ impl Simulation {
             polls_left,
             kept_for,
             last: LastReply::Nothing,
+            has_lost_reply: false,
+            may_block_itself: false,
             is_leaving: false,
             is_entering: false,
         };
@@ -202,6 +204,8 @@ impl Simulation {
         let client = &mut self.clients[at];
         let now = client.clock.at(self.now);
         let State::Acquiring(attempt) = &mut client.tasks[task].state else { return };
+        attempt.has_lost_reply |= reply.as_ref().is_err_and(BackendError::is_ambiguous);
+        attempt.may_block_itself |= attempt.is_leaving && attempt.has_lost_reply;
         if let Some(news) = attempt.news(&reply) {
             attempt.last = news;
             if news != LastReply::Unconfirmed {
@@ -279,7 +283,7 @@ impl Simulation {
                 is_held && waits
             }
             AcquireOutcome::Failed(_) => {
-                matches!(last, LastReply::Fault | LastReply::Grant)
+                matches!(last, LastReply::Fault | LastReply::Grant) || attempt.may_block_itself
             }
             AcquireOutcome::NotReplicated { .. } => last == LastReply::Unconfirmed,
             // All locks of a run are of one kind.
