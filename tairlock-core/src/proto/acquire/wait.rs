@@ -247,6 +247,10 @@ impl Wait {
                 let longest = now + REFRESH_INTERVAL;
                 self.due = left.map_or(longest, |left| longest.min(now + left + EXPIRY_SLACK));
             }
+            // The key may have got an earlier end between *enter* and this read, and no invalidation reports that.
+            (Ok(Response::Ttl(Some(left))), Way::Queue(waiter)) if waiter.is_watcher() => {
+                self.due = self.due.min(now + *left + EXPIRY_SLACK);
+            }
             (Err(_), Way::Queue(waiter)) if waiter.is_watcher() => {
                 self.due = self.due.min(now + waiter.next_pause());
             }
