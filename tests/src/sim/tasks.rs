@@ -15,6 +15,7 @@ use super::{
     checker::index,
     client::{AcquireCall, ConnectionId, DriverKind, LastReply, Notification, State},
     clock::TrueTime,
+    guarantees::MAX_CLOCK_ERROR,
     mutations::Mutation,
     release::MAX_ROUNDS,
     request_owner::RequestOwner,
@@ -295,8 +296,11 @@ impl Simulation {
                 && other.request.key == attempt.request.key
                 && index(&other.token) < index(&attempt.token)
         };
-        // A caller is passed only if it is overdue, or at the end of a wait in which the server was silent.
+        // A caller whose wait ends behind others, who have had no reply meanwhile, makes one attempt of its own.
+        let is_last_attempt =
+            self.now.since(attempt.began) + MAX_CLOCK_ERROR >= attempt.request.wait;
         let has_passed = self.expected.calm
+            && !is_last_attempt
             && attempt.is_in_line()
             && client
                 .tasks
