@@ -8,9 +8,10 @@ use super::{
     state::ClientState,
 };
 use crate::{
-    BackendError, BackendErrorKind, CommandSet, ConfigError, Key,
-    keys::{Notification, Ticket, WaitQueue},
-    options::Timeouts,
+    BackendError, BackendErrorKind, CommandSet, ConfigError, Key, Token,
+    keys::{Keys, Ticket},
+    op::WaiterId,
+    options::{LockOptions, Timeouts},
     proto::{Invalidation, ListenerAccess},
     time::Timestamp,
 };
@@ -19,9 +20,10 @@ const NOW: Timestamp = Timestamp::from_nanos(1 << 40);
 
 /// Returns a listener that is about to connect, the generation of that connection, and a waiter.
 fn connecting() -> (Invalidations<&'static str>, u64, Ticket) {
-    let queue = Arc::<WaitQueue>::default();
-    let ticket = queue.join(&Key::new("k").unwrap());
-    let listener = Invalidations::new(queue);
+    let keys = Arc::<Keys>::default();
+    let ticket = Ticket::new(&keys, &LockOptions::new(Key::new("k").unwrap()));
+    _ = ticket.turn(None, NOW);
+    let listener = Invalidations::new(keys);
     let ListenerAccess::Connect(generation, _) = listener.access(NOW) else { panic!("connects") };
     (listener, generation, ticket)
 }
@@ -49,16 +51,16 @@ fn clients_and_state_machines_get_different_seeds() {
 #[test]
 fn close_rejects_operations_and_ends_waits() {
     let client = ClientState::new(ClientOptions::default(), 7);
-    let ticket = client.queue.join(&Key::new("k").unwrap());
+    let ticket = Ticket::new(&client.keys, &LockOptions::new(Key::new("k").unwrap()));
     client.close();
-    assert!(client.is_closed() && ticket.view().is_closed());
+    assert!(client.is_closed() && ticket.is_closed());
 }
 
 #[test]
 fn new_connection_notifies_waiters_and_is_closed() {
     let (listener, generation, ticket) = connecting();
     listener.on_connected(generation, "connection");
-    assert_eq!(ticket.take_event(), Some(Notification::KeyChanged));
+    assert!(ticket.take_news().has_changed);
     assert_eq!(listener.close(), Some("connection"));
 }
 
@@ -77,10 +79,11 @@ fn missing_reply_ends_the_listeners_connection() {
         let (listener, generation, ticket) = connecting();
         listener.on_connected(generation, "connection");
         listener.on_invalidation(generation, Invalidation::Subscribed, NOW);
-        _ = ticket.take_event();
+        _ = ticket.take_news();
         listener.on_reply::<()>(generation, &Err(BackendError::new(kind, "no")), NOW);
         assert_eq!(matches!(listener.access(NOW), ListenerAccess::Unavailable(_)), is_lost);
-        assert_eq!(ticket.take_event() == Some(Notification::KeyChanged), is_lost);
-        assert_eq!(ticket.view().can_use_queue(NOW), !is_lost);
+        assert_eq!(ticket.take_news().has_changed, is_lost);
+        let channel = ticket.accept_hints(WaiterId::new(&Token::from_bytes("t")));
+        assert_eq!(channel.is_none(), is_lost);
     }
 }

@@ -6,7 +6,7 @@ use super::*;
 use crate::{
     BackendErrorKind::{Auth, Config, NotReady, Timeout, UnexpectedReply, Unreachable},
     ConfigError, Token,
-    op::{QueueEvent, QueueMessage, WaiterId},
+    op::{QueueMessage, WaiterId},
 };
 
 /// Returns the error of redis-rs for an error reply with this text.
@@ -83,7 +83,7 @@ fn push_message_yields_its_invalidations() {
     let text = |text: &str| Value::BulkString(text.into());
     let (key, waiter) = (Key::new("k").unwrap(), WaiterId::new(&Token::from_bytes("t")));
     let enter = format!("enter {} k", waiter.to_hex().escape_ascii());
-    let message = QueueMessage { key, waiter, event: QueueEvent::EnterAgain };
+    let message = QueueMessage { key, waiter };
     let (a, b) = (Invalidation::Key(b"a"), Invalidation::Key(b"b"));
     for (kind, data, expected) in [
         (PushKind::Invalidate, vec![Value::Array(vec![text("a"), text("b")])], vec![a, b]),

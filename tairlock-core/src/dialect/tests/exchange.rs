@@ -1,7 +1,7 @@
 //! Tests of an exchange's fall-backs, its limits, and the remedies in its errors.
 
 use super::*;
-use crate::op::WaiterId;
+use crate::op::QueueEntry;
 
 const MOVING: &str = "TRYAGAIN Multiple keys request during rehashing";
 const DENIED: &str = "NOPERM no permissions";
@@ -10,8 +10,12 @@ fn leave() -> Op {
     Op::Leave { key: key(), token: token(), retain: None }
 }
 
-fn decline() -> Op {
-    Op::Decline { key: key(), waiter: WaiterId::new(&token()) }
+fn enter() -> Op {
+    Op::Enter(QueueEntry::without_queue(&key(), &token(), Ttl::DEFAULT, None))
+}
+
+fn no_queue() -> (&'static str, Reply) {
+    ("EXISTS", Reply::Int(0))
 }
 
 #[test]
@@ -26,16 +30,38 @@ fn replies_that_keep_contradicting_each_other_end_the_operation() {
 fn only_a_release_does_without_the_queue() {
     let once = |op, reply| run(CommandSet::Valkey, &op, &[("EVALSHA", error(reply))]);
     fails(once(leave(), "LOADING wait"), BackendErrorKind::NotReady, "LOADING");
-    fails(once(decline(), MOVING), BackendErrorKind::Cluster, "TRYAGAIN");
-    fails(once(decline(), DENIED), BackendErrorKind::Permission, "the queue for a lock");
-    let script = [("EVALSHA", error("WRONGTYPE no")), ("EVALSHA", Reply::Int(2))];
-    assert_eq!(run(CommandSet::Valkey, &decline(), &script), Ok(Response::HandedOver));
+    fails(once(enter(), MOVING), BackendErrorKind::Cluster, "TRYAGAIN");
+    let script = [("EVALSHA", error(MOVING)), ("DELIFEQ", Reply::Int(1))];
+    assert_eq!(run(CommandSet::Valkey, &leave(), &script), Ok(Response::Released));
+}
+
+#[test]
+fn native_release_serves_a_queue_and_alone_decides_the_outcome() {
+    let release = Op::Release { key: key(), token: token() };
+    let deleted = ("CAD", Reply::Int(1));
+    let has_queue = ("EXISTS", Reply::Int(1));
+    for script in [
+        vec![deleted.clone(), no_queue()],
+        vec![deleted.clone(), ("EXISTS", error(DENIED))],
+        vec![deleted.clone(), has_queue.clone(), ("EVALSHA", Reply::Int(-1))],
+        vec![deleted, has_queue.clone(), ("EVALSHA", error("LOADING wait"))],
+    ] {
+        assert_eq!(run(CommandSet::Tair, &release, &script), Ok(Response::Released));
+    }
+    let script = [("CAD", Reply::Int(0)), has_queue];
+    assert_eq!(run(CommandSet::Tair, &release, &script), Ok(Response::HeldByOther));
+}
+
+#[test]
+fn gap_after_a_run_of_offers_is_followed_by_an_offer() {
+    let script = [("EVALSHA", Reply::Int(4)), ("EVALSHA", Reply::Int(0))];
+    assert_eq!(run(CommandSet::Valkey, &leave(), &script), Ok(Response::Released));
 }
 
 #[test]
 fn first_refusal_is_reported_unless_a_later_error_is_of_another_kind() {
     let release = |first, last| {
-        let script = [("CAD", error(first)), ("EVALSHA", error(last))];
+        let script = [("CAD", error(first)), no_queue(), ("EVALSHA", error(last)), no_queue()];
         run(CommandSet::Tair, &Op::Release { key: key(), token: token() }, &script)
     };
     fails(release(DENIED, "ERR unknown command"), BackendErrorKind::Permission, DENIED);
@@ -77,9 +103,9 @@ fn long_batch_takes_several_round_trips_and_keeps_its_order() {
     let mut numbers = 0..;
     let response = loop {
         let sent = exchange.next_batch().len();
-        assert!(sent <= 200, "{sent} commands at once");
-        let replies =
-            numbers.by_ref().take(sent).map(|number| Reply::Int(i64::from(number % 7 == 0)));
+        assert!(sent <= 400, "{sent} commands at once");
+        let replies = numbers.by_ref().take(sent / 2);
+        let replies = replies.flat_map(|number| [i64::from(number % 7 == 0), 0].map(Reply::Int));
         if let Some(response) = exchange.on_replies(replies.collect()) {
             break response;
         }

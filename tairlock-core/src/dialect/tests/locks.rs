@@ -41,8 +41,15 @@ fn reply_of_the_queue_is_a_grant_a_place_or_names_a_foreign_key() {
     assert_eq!(once(&enter, word("granted", &[])), Ok(Response::Granted));
     assert_eq!(once(&enter, word("ours", &[])), Ok(Response::AlreadyHeld));
     for (left, millis) in [(-2, Some(0)), (-1, None), (1, Some(1))] {
-        let place = Response::Queued { position: 3, holder_ttl: millis.map(Duration::from_millis) };
-        assert_eq!(once(&enter, word("queued", &[Reply::Int(3), Reply::Int(left)])), Ok(place));
+        let place = Response::Queued {
+            position: 3,
+            holder_ttl: millis.map(Duration::from_millis),
+            server_time: 9,
+        };
+        assert_eq!(
+            once(&enter, word("queued", &[Reply::Int(3), Reply::Int(left), Reply::Int(9)])),
+            Ok(place)
+        );
     }
     fails(once(&enter, word("queue", &[])), Config, ":queue");
     fails(once(&enter, word("waiters", &[])), Config, ":waiters");

@@ -88,6 +88,6 @@ fn follow_up_is_named_by_its_command() {
     for reply in [word("moved", &[]), word("far", &[]), error("WRONGTYPE no")] {
         check(OpKind::Value, "EXCAS", OpArgs::Value(values::overwrite()), reply);
     }
-    let kind = permits::after_wrong_type(OpKind::Acquire, &OpArgs::None).unwrap();
+    let kind = permits::after_wrong_type(OpKind::Acquire).unwrap();
     assert_eq!(kind.name(), "HGET");
 }

@@ -9,7 +9,7 @@ use crate::{
     BackendErrorKind, Key, Permits, Token, Ttl,
     key::slot::{fence_key, queue_key},
     memory::{Health, SharedStore, Store},
-    op::{Op, PubSubChannel, QueueEntry, QueueEvent, QueueMessage, Renewal, Response, WaiterId},
+    op::{EnterMode, Op, PubSubChannel, QueueEntry, QueueMessage, Renewal, Response, WaiterId},
     time::Timestamp,
 };
 
@@ -31,9 +31,10 @@ fn channel() -> PubSubChannel {
     PubSubChannel { name: b"clients".as_slice().into(), is_sharded: false }
 }
 
+/// Returns an entry with an offer time of 250 ms, which lives for 1,250 ms.
 fn entry(name: &str) -> QueueEntry {
-    let (key, token, ttl) = (key(), Token::from_bytes(name), ttl(TTL));
-    QueueEntry { key, token, ttl, fenced: None, channel: channel(), is_refresh: false }
+    let entry = QueueEntry::without_queue(&key(), &Token::from_bytes(name), ttl(TTL), None);
+    QueueEntry { channel: Some(channel()), mode: EnterMode::Join(None), ..entry }
 }
 
 /// A store whose clients all listen on one channel.
@@ -60,13 +61,13 @@ impl Server {
         token.map(|token| String::from_utf8(token.as_bytes().to_vec()).unwrap())
     }
 
-    /// Takes the messages, by the first of `names` that each concerns.
-    fn messages<'a>(&mut self, names: &[&'a str]) -> Vec<(&'a str, QueueEvent)> {
+    /// Takes the hints, each as the one of `names` that it is for.
+    fn messages<'a>(&mut self, names: &[&'a str]) -> Vec<&'a str> {
         let name_of = |waiter| {
             *names.iter().find(|name| WaiterId::new(&Token::from_bytes(name)) == waiter).unwrap()
         };
         let messages = self.0.take_messages().into_iter();
-        messages.map(|(_, QueueMessage { waiter, event, .. })| (name_of(waiter), event)).collect()
+        messages.map(|(_, QueueMessage { waiter, .. })| name_of(waiter)).collect()
     }
 }
 
@@ -77,24 +78,22 @@ fn position(response: Response) -> u64 {
     }
 }
 
-const HANDED_OVER: QueueEvent = QueueEvent::HandedOver { fence: None };
-
 #[test]
 fn waiters_are_served_in_order_of_arrival() {
     let mut server = Server::new();
     assert_eq!(server.enter("a", 0), Response::Granted);
     assert_eq!((position(server.enter("b", 1)), position(server.enter("c", 2))), (0, 1));
-    assert_eq!(server.leave("a", 3), Response::HandedOver);
-    assert_eq!(server.messages(&["b", "c"]), [("b", HANDED_OVER)]);
-    assert_eq!(server.0.expires(&key(), at(3)), Some(at(3 + TTL)), "the waiter's own TTL");
-    assert_eq!(server.leave("b", 4), Response::HandedOver);
-    assert_eq!(server.messages(&["c"]), [("c", HANDED_OVER)]);
+    assert_eq!(server.leave("a", 3), Response::Released);
+    assert_eq!(server.messages(&["b", "c"]), ["b"]);
+    assert_eq!(server.0.expires(&key(), at(3)), Some(at(253)), "the waiter's offer time");
+    assert_eq!(server.leave("b", 4), Response::Released);
+    assert_eq!(server.messages(&["c"]), ["c"]);
     assert_eq!(server.leave("c", 5), Response::Released);
     assert!(server.0.is_empty(at(5)), "nothing is left behind");
 }
 
 #[test]
-fn repeated_enter_keeps_the_place_and_renews_a_grant() {
+fn repeated_enter_keeps_the_place_and_claims_an_offer() {
     let mut server = Server::new();
     server.enter("a", 0);
     server.enter("b", 0);
@@ -102,9 +101,9 @@ fn repeated_enter_keeps_the_place_and_renews_a_grant() {
     assert_eq!(position(server.enter("b", 900)), 0);
     let Response::Queued { holder_ttl, .. } = server.enter("b", 1_000) else { panic!() };
     assert_eq!(holder_ttl, Some(Duration::from_millis(TTL - 1_000)));
-    assert_eq!(server.leave("a", 1_000), Response::HandedOver);
-    assert_eq!(server.enter("b", 1_500), Response::AlreadyHeld);
-    assert_eq!(server.0.expires(&key(), at(1_500)), Some(at(1_500 + TTL)));
+    assert_eq!(server.leave("a", 1_000), Response::Released);
+    assert_eq!(server.enter("b", 1_200), Response::AlreadyHeld);
+    assert_eq!(server.0.expires(&key(), at(1_200)), Some(at(1_200 + TTL)));
 }
 
 #[test]
@@ -112,7 +111,7 @@ fn repeated_leave_changes_nothing() {
     let mut server = Server::new();
     server.enter("a", 0);
     server.enter("b", 0);
-    assert_eq!(server.leave("a", 1), Response::HandedOver);
+    assert_eq!(server.leave("a", 1), Response::Released);
     assert_eq!(server.leave("a", 2), Response::HeldByOther, "its first reply was lost");
     assert_eq!(server.holder(2).as_deref(), Some("b"));
     // A foreign token changes nothing either.
@@ -127,27 +126,41 @@ fn dead_waiters_are_skipped() {
     server.enter("a", 0);
     server.enter("silent", 0);
     let elsewhere = PubSubChannel { name: b"lost".as_slice().into(), is_sharded: false };
-    let unreachable = QueueEntry { channel: elsewhere, ..entry("unreachable") };
-    server.0.apply(&Op::Enter(unreachable), at(2_900)).unwrap();
-    server.enter("c", 2_900);
-    assert_eq!(server.leave("a", 3_001), Response::HandedOver);
-    assert_eq!(server.holder(3_001).as_deref(), Some("c"));
-    assert_eq!(server.messages(&["c"]), [("c", HANDED_OVER)]);
-    // A token is enqueued once. The silent waiter needs another one.
-    let refresh = QueueEntry { is_refresh: true, ..entry("silent") };
-    assert_eq!(server.0.apply(&Op::Enter(refresh), at(3_002)), Ok(Response::NotQueued));
+    let unreachable = QueueEntry { channel: Some(elsewhere), ..entry("unreachable") };
+    server.0.apply(&Op::Enter(unreachable), at(1_200)).unwrap();
+    server.enter("c", 1_200);
+    assert_eq!(server.leave("a", 1_251), Response::Released);
+    assert_eq!(server.holder(1_251).as_deref(), Some("c"));
+    assert_eq!(server.messages(&["c"]), ["c"]);
+    let refresh = QueueEntry { mode: EnterMode::Refresh, ..entry("silent") };
+    assert_eq!(server.0.apply(&Op::Enter(refresh), at(1_252)), Ok(Response::NotQueued));
 }
 
 #[test]
-fn unknown_waiter_declines_by_its_id() {
+fn waiter_that_joins_again_has_its_time_of_arrival() {
     let mut server = Server::new();
     server.enter("a", 0);
-    server.enter("b", 0);
-    let decline =
-        |name| Op::Decline { key: key(), waiter: WaiterId::new(&Token::from_bytes(name)) };
-    assert_eq!(server.0.apply(&decline("x"), at(1)), Ok(Response::HeldByOther));
-    assert_eq!(server.0.apply(&decline("a"), at(1)), Ok(Response::HandedOver));
-    assert_eq!(server.holder(1).as_deref(), Some("b"));
+    let Response::Queued { server_time, .. } = server.enter("b", 1) else { panic!("queued") };
+    server.enter("c", 2);
+    server.leave("b", 3);
+    let again = QueueEntry { mode: EnterMode::Join(Some(server_time)), ..entry("b again") };
+    assert_eq!(position(server.0.apply(&Op::Enter(again), at(4)).unwrap()), 0);
+}
+
+#[test]
+fn late_refresh_takes_no_free_lock() {
+    let refresh = Op::Enter(QueueEntry { mode: EnterMode::Refresh, ..entry("gone") });
+    assert_eq!(Server::new().0.apply(&refresh, at(0)), Ok(Response::NotQueued));
+}
+
+#[test]
+fn waiter_without_hints_gets_an_offer_and_no_message() {
+    let mut server = Server::new();
+    server.enter("a", 0);
+    server.0.apply(&Op::Enter(QueueEntry { channel: None, ..entry("b") }), at(0)).unwrap();
+    server.leave("a", 1);
+    assert_eq!((server.holder(250).as_deref(), server.holder(251)), (Some("b"), None));
+    assert!(server.messages(&[]).is_empty());
 }
 
 #[test]
@@ -159,7 +172,7 @@ fn refresh_repairs_a_queue_whose_holder_died() {
         server.enter("c", refresh * 1_000 - refresh.min(1));
     }
     assert_eq!(position(server.enter("c", TTL)), 0, "the lock went to the waiter ahead");
-    assert_eq!(server.messages(&["b"]), [("b", HANDED_OVER)]);
+    assert_eq!(server.messages(&["b"]), ["b"]);
     assert_eq!(server.enter("b", TTL), Response::AlreadyHeld);
 }
 
@@ -171,14 +184,14 @@ fn cancelled_waiter_leaves_and_the_next_one_is_notified() {
         server.enter(name, 0);
     }
     assert_eq!(server.leave("c", 1), Response::HeldByOther);
-    assert_eq!(server.messages(&[]), [], "the first waiter is the same");
+    assert!(server.messages(&[]).is_empty(), "the first waiter is the same");
     assert_eq!(server.leave("b", 1), Response::HeldByOther);
-    assert_eq!(server.messages(&["d"]), [("d", QueueEvent::EnterAgain)]);
+    assert_eq!(server.messages(&["d"]), ["d"]);
     // The first waiter leaves although the lock was deleted meanwhile.
     server.enter("e", 1);
     server.0.delete(&key(), at(2));
     assert_eq!(server.leave("d", 2), Response::KeyMissing);
-    assert_eq!(server.messages(&["e"]), [("e", HANDED_OVER)]);
+    assert_eq!(server.messages(&["e"]), ["e"]);
 }
 
 /// The client refreshes no token that has left, so the server skips the entry soon.
@@ -189,14 +202,14 @@ fn enter_that_arrives_after_leave_ends_by_itself() {
     server.leave("late", 1);
     server.enter("late", 2);
     server.enter("b", 2_500);
-    assert_eq!(server.leave("a", 3_003), Response::HandedOver);
+    assert_eq!(server.leave("a", 3_003), Response::Released);
     assert_eq!(server.holder(3_003).as_deref(), Some("b"));
     server.leave("b", 3_004);
     assert!(server.0.is_empty(at(3_004)));
 }
 
 #[test]
-fn fence_is_issued_with_the_handover() {
+fn fence_is_issued_with_the_offer() {
     let mut server = Server::new();
     let fenced = |name| {
         Op::Enter(QueueEntry { fenced: Some(crate::FenceRetention::DEFAULT), ..entry(name) })
@@ -207,7 +220,8 @@ fn fence_is_issued_with_the_handover() {
     };
     server.0.apply(&fenced("b"), at(1)).unwrap();
     server.leave("a", 2);
-    let [("b", QueueEvent::HandedOver { fence: Some(second), .. })] = server.messages(&["b"])[..]
+    assert_eq!(server.messages(&["b"]), ["b"]);
+    let Ok(Response::GrantedFenced { fence: second, .. }) = server.0.apply(&fenced("b"), at(2))
     else {
         panic!()
     };
@@ -215,11 +229,11 @@ fn fence_is_issued_with_the_handover() {
     let again = server.0.apply(&fenced("b"), at(3));
     assert_eq!(again, Ok(Response::GrantedFenced { fence: second, already_held: true }));
 
-    // Without a fence the lock is handed over all the same, and the waiter's own request reports the error.
+    // Without a fence the lock is offered all the same, and the waiter's own request reports the error.
     server.0.apply(&fenced("c"), at(4)).unwrap();
     server.0.put_foreign(fence_key(&key()));
-    assert_eq!(server.leave("b", 5), Response::HandedOver);
-    assert_eq!(server.messages(&["c"]), [("c", HANDED_OVER)]);
+    assert_eq!(server.leave("b", 5), Response::Released);
+    assert_eq!(server.messages(&["c"]), ["c"]);
     let error = server.0.apply(&fenced("c"), at(6)).unwrap_err();
     assert_eq!(error.kind(), BackendErrorKind::Config);
 }
@@ -232,30 +246,10 @@ fn min_hold_keeps_the_key_and_notifies_the_first() {
     let (key, token) = (key(), Token::from_bytes("a"));
     let retain = Op::Leave { key, token, retain: Some(ttl(500)) };
     assert_eq!(server.0.apply(&retain, at(1)), Ok(Response::Retained));
-    assert_eq!(server.messages(&["b"]), [("b", QueueEvent::EnterAgain)]);
-    let left = Some(Duration::from_millis(499));
-    assert_eq!(server.enter("b", 2), Response::Queued { position: 0, holder_ttl: left });
+    assert_eq!(server.messages(&["b"]), ["b"]);
+    let Response::Queued { position: 0, holder_ttl, .. } = server.enter("b", 2) else { panic!() };
+    assert_eq!(holder_ttl, Some(Duration::from_millis(499)));
     assert_eq!(server.enter("b", 501), Response::Granted);
-}
-
-#[test]
-fn pollers_get_a_gap_after_a_run_of_handovers() {
-    let mut server = Server::new();
-    let names = ["a", "b"];
-    server.enter("a", 0);
-    let mut gaps = 0;
-    for turn in 0..1_000_usize {
-        let (now, next) = (turn as u64 + 1, names[(turn + 1) % 2]);
-        server.enter(next, now);
-        if server.leave(names[turn % 2], now) == Response::Released {
-            gaps += 1;
-            assert_eq!(server.holder(now), None, "free for everybody");
-            let messages = server.messages(&names);
-            assert_eq!(messages.last(), Some(&(next, QueueEvent::EnterAgain)));
-            assert_eq!(server.enter(next, now), Response::Granted);
-        }
-    }
-    assert!((8..=10).contains(&gaps), "{gaps} gaps in a second");
 }
 
 #[test]
@@ -280,7 +274,7 @@ fn full_server_hands_over_without_enrolling() {
     server.0.set_condition(Health::OutOfMemory);
     let error = server.0.apply(&Op::Enter(entry("c")), at(1)).unwrap_err();
     assert_eq!(error.kind(), BackendErrorKind::OutOfMemory);
-    assert_eq!(server.leave("a", 2), Response::HandedOver);
+    assert_eq!(server.leave("a", 2), Response::Released);
     assert_eq!(server.enter("b", 3), Response::AlreadyHeld);
     assert_eq!(server.leave("b", 4), Response::Released);
 }
@@ -292,9 +286,9 @@ fn one_release_removes_all_dead_waiters() {
     for nth in 0..10_000 {
         server.enter(&format!("dead {nth}"), 0);
     }
-    server.enter("b", 3_001);
-    assert_eq!(server.leave("a", 3_002), Response::HandedOver);
-    assert_eq!(server.messages(&["b"]), [("b", HANDED_OVER)]);
+    server.enter("b", 1_251);
+    assert_eq!(server.leave("a", 1_252), Response::Released);
+    assert_eq!(server.messages(&["b"]), ["b"]);
 }
 
 #[test]
@@ -303,22 +297,26 @@ fn shared_store_delivers_messages_until_the_subscription_ends() {
     let received = Arc::new(Mutex::new(Vec::new()));
     let on_message = {
         let received = Arc::clone(&received);
-        Arc::new(move |message: &QueueMessage| received.lock().unwrap().push(message.event))
+        Arc::new(move |message: &QueueMessage| received.lock().unwrap().push(message.waiter))
     };
     let subscription = store.subscribe(channel(), on_message);
     for name in ["a", "b", "c"] {
         store.apply(&Op::Enter(entry(name))).unwrap();
     }
     let leave = |name| Op::Leave { key: key(), token: Token::from_bytes(name), retain: None };
-    assert_eq!(store.apply(&leave("a")), Ok(Response::HandedOver));
-    assert_eq!(*received.lock().unwrap(), [HANDED_OVER]);
+    assert_eq!(store.apply(&leave("a")), Ok(Response::Released));
+    assert_eq!(*received.lock().unwrap(), [WaiterId::new(&Token::from_bytes("b"))]);
     drop(subscription);
-    assert_eq!(store.apply(&leave("b")), Ok(Response::Released), "nobody listens");
+    assert_eq!(store.apply(&leave("b")), Ok(Response::Released));
+    assert_eq!(
+        store.apply(&Op::QueryTtl { key: key() }),
+        Ok(Response::KeyMissing),
+        "nobody listens"
+    );
 }
 
-/// A waiter that gets nothing is sent no message, which would show that it has died.
 #[test]
-fn writer_whose_client_is_gone_blocks_no_reader() {
+fn writer_that_has_died_blocks_readers_until_its_entry_ends() {
     let mut server = Server::new();
     let reader = |name: &str| Op::Acquire {
         key: key(),
@@ -326,14 +324,11 @@ fn writer_whose_client_is_gone_blocks_no_reader() {
         ttl: ttl(TTL),
     };
     assert_eq!(server.0.apply(&reader("a"), at(0)), Ok(Response::Granted));
-    let channel = PubSubChannel { name: b"gone".as_slice().into(), is_sharded: false };
-    server.0.subscribe(channel.clone());
     let token = Token::from_bytes("w").with_permits(Some(Permits::WRITE));
-    let writer = Op::Enter(QueueEntry { token, channel: channel.clone(), ..entry("w") });
-    assert!(matches!(server.0.apply(&writer, at(1)), Ok(Response::Queued { .. })));
-    assert_eq!(server.0.apply(&reader("b"), at(2)), Ok(Response::Busy), "behind the writer");
-    server.0.unsubscribe_channel(&channel);
-    assert_eq!(server.0.apply(&reader("b"), at(3)), Ok(Response::Granted));
+    let writer = Op::Enter(QueueEntry { token, ..entry("w") });
+    assert!(matches!(server.0.apply(&writer, at(0)), Ok(Response::Queued { .. })));
+    assert_eq!(server.0.apply(&reader("b"), at(1_250)), Ok(Response::Busy), "behind the writer");
+    assert_eq!(server.0.apply(&reader("b"), at(1_251)), Ok(Response::Granted));
 }
 
 #[test]

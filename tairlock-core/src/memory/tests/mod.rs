@@ -11,7 +11,7 @@ use std::{
 use super::*;
 use crate::{
     key::slot::queue_key,
-    op::{PubSubChannel, QueueEntry, QueueEvent},
+    op::{EnterMode, PubSubChannel, QueueEntry, WaiterId},
 };
 
 const TTL: u64 = 30_000;
@@ -43,7 +43,7 @@ fn channel(name: &str) -> PubSubChannel {
 /// Returns the entry of a waiter whose client listens.
 fn entry(token: &Token) -> QueueEntry {
     let entry = QueueEntry::without_queue(&key(), token, ttl(TTL), None);
-    QueueEntry { channel: channel("live"), ..entry }
+    QueueEntry { channel: Some(channel("live")), mode: EnterMode::Join(None), ..entry }
 }
 
 fn acquire(token: &Token, millis: u64) -> Op {
@@ -76,8 +76,8 @@ fn reply(store: &mut Store, op: &Op, now: u64) -> Result<Response, BackendErrorK
     store.apply(op, at(now)).map_err(|error| error.kind())
 }
 
-fn messages(store: &mut Store) -> Vec<(WaiterId, QueueEvent)> {
-    store.take_messages().into_iter().map(|(_, message)| (message.waiter, message.event)).collect()
+fn messages(store: &mut Store) -> Vec<WaiterId> {
+    store.take_messages().into_iter().map(|(_, message)| message.waiter).collect()
 }
 
 #[test]
@@ -146,17 +146,17 @@ fn fence_follows_the_wall_clock() {
     assert_eq!(reply(&mut store, &op, 5), Ok(granted));
 }
 
-/// An entry lives for 3 s.
+/// An entry lives for 1,250 ms.
 #[test]
 fn queue_outlives_its_entries_and_then_expires() {
     let mut store = store_after(&[enter(&token("a"))]);
-    for (now, expires) in [(0, 6_000), (1_000, 6_000), (3_000, 6_000), (3_001, 9_001)] {
+    for (now, expires) in [(0, 2_500), (1_000, 2_500), (1_250, 2_500), (1_251, 3_751)] {
         store.apply(&enter(&token("b")), at(now)).unwrap();
         assert_eq!(store.expires(&queue_key(&key()), at(now)), Some(at(expires)), "at {now}");
     }
     let count = Op::CountWaiters(key());
-    assert_eq!(reply(&mut store, &count, 9_000), Ok(Response::Waiters(1)));
-    assert_eq!(reply(&mut store, &count, 9_001), Ok(Response::Waiters(0)));
+    assert_eq!(reply(&mut store, &count, 3_750), Ok(Response::Waiters(1)));
+    assert_eq!(reply(&mut store, &count, 3_751), Ok(Response::Waiters(0)));
 }
 
 #[test]
@@ -171,10 +171,10 @@ fn foreign_queue_is_an_error_until_it_expires() {
 #[test]
 fn first_live_waiter_is_notified_and_stays() {
     let [a, b, c, d, e] = ["a", "b", "c", "d", "e"].map(token);
-    let gone = Op::Enter(QueueEntry { channel: channel("gone"), ..entry(&c) });
+    let gone = Op::Enter(QueueEntry { channel: Some(channel("gone")), ..entry(&c) });
     let mut store = store_after(&[enter(&a), enter(&b), gone, enter(&d), enter(&e), leave(&b)]);
     assert_eq!(reply(&mut store, &Op::CountWaiters(key()), 0), Ok(Response::Waiters(2)));
-    assert_eq!(messages(&mut store), [(WaiterId::new(&d), QueueEvent::EnterAgain)]);
+    assert_eq!(messages(&mut store), [WaiterId::new(&d)]);
 }
 
 #[test]

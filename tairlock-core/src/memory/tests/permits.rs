@@ -13,22 +13,22 @@ fn permit(name: &str) -> Token {
     token(name).with_permits(Some(Permits { kind: KIND, count: 1 }))
 }
 
-fn handed_over(token: &Token) -> (WaiterId, QueueEvent) {
-    (WaiterId::new(token), QueueEvent::HandedOver { fence: None })
-}
-
-fn queued(position: u64, left: u64) -> Response {
-    Response::Queued { position, holder_ttl: Some(ms(left)) }
+/// Returns the position of a waiter, and the time after which it must ask again.
+fn place(store: &mut Store, op: &Op, now: u64) -> (u64, Duration) {
+    match reply(store, op, now) {
+        Ok(Response::Queued { position, holder_ttl: Some(left), .. }) => (position, left),
+        other => panic!("{other:?}"),
+    }
 }
 
 #[test]
 fn released_permit_goes_to_the_first_waiter() {
     let [a, b, c, d] = ["a", "b", "c", "d"].map(permit);
     let mut store = store_after(&[acquire(&a, 500), enter(&b)]);
-    assert_eq!(reply(&mut store, &enter(&c), 0), Ok(queued(0, 500)));
-    assert_eq!(reply(&mut store, &enter(&d), 0), Ok(queued(1, 500)));
-    assert_eq!(reply(&mut store, &leave(&a), 1), Ok(Response::HandedOver));
-    assert_eq!(messages(&mut store), [handed_over(&c)]);
+    assert_eq!(place(&mut store, &enter(&c), 0), (0, ms(500)));
+    assert_eq!(place(&mut store, &enter(&d), 0), (1, ms(500)));
+    assert_eq!(reply(&mut store, &leave(&a), 1), Ok(Response::Released));
+    assert_eq!(messages(&mut store), [WaiterId::new(&c)]);
     assert_eq!(reply(&mut store, &leave(&d), 2), Ok(Response::KeyMissing));
     assert_eq!(reply(&mut store, &leave(&b), 3), Ok(Response::Released));
     assert_eq!(store.permit_tokens(&key(), at(3)), [c]);
@@ -38,9 +38,9 @@ fn released_permit_goes_to_the_first_waiter() {
 fn expired_permit_goes_to_the_waiter_that_refreshes() {
     let [a, b, c, d] = ["a", "b", "c", "d"].map(permit);
     let mut store = store_after(&[acquire(&a, 500), enter(&b), enter(&c)]);
-    let refresh = |token| Op::Enter(QueueEntry { is_refresh: true, ..entry(token) });
+    let refresh = |token| Op::Enter(QueueEntry { mode: EnterMode::Refresh, ..entry(token) });
     assert_eq!(reply(&mut store, &refresh(&d), 499), Ok(Response::NotQueued));
-    assert_eq!(reply(&mut store, &refresh(&c), 499), Ok(queued(0, 1)));
+    assert_eq!(place(&mut store, &refresh(&c), 499), (0, ms(1)));
     assert_eq!(store.permit_tokens(&key(), at(500)), std::slice::from_ref(&b));
     // The repeated request of a holder hands nothing over.
     assert_eq!(reply(&mut store, &enter(&b), 500), Ok(Response::AlreadyHeld));
@@ -61,11 +61,11 @@ fn permits_end_with_a_key_whose_ttl_was_cut() {
 #[test]
 fn dead_waiter_stays_while_all_permits_are_in_use() {
     let [a, b, c, d] = ["a", "b", "c", "d"].map(permit);
-    let gone = Op::Enter(QueueEntry { channel: channel("gone"), ..entry(&c) });
+    let gone = Op::Enter(QueueEntry { channel: Some(channel("gone")), ..entry(&c) });
     let mut store = store_after(&[enter(&a), enter(&b), gone]);
-    assert_eq!(reply(&mut store, &enter(&d), 0), Ok(queued(1, TTL)));
-    assert_eq!(reply(&mut store, &leave(&a), 0), Ok(Response::HandedOver));
-    assert_eq!(messages(&mut store), [handed_over(&d)]);
+    assert_eq!(place(&mut store, &enter(&d), 0), (1, ms(TTL)));
+    assert_eq!(reply(&mut store, &leave(&a), 0), Ok(Response::Released));
+    assert_eq!(messages(&mut store), [WaiterId::new(&d)]);
 }
 
 #[test]
@@ -74,18 +74,7 @@ fn writer_that_becomes_a_reader_admits_readers() {
     let reader = with("r", Permits::READ);
     let mut store = store_after(&[enter(&with("w", Permits::WRITE)), enter(&reader)]);
     assert_eq!(reply(&mut store, &enter(&with("w", Permits::READ)), 1), Ok(Response::AlreadyHeld));
-    assert_eq!(messages(&mut store), [handed_over(&reader)]);
-}
-
-#[test]
-fn declined_permit_goes_to_the_next_waiter() {
-    let [a, b, c] = ["a", "b", "c"].map(permit);
-    let mut store = store_after(&[enter(&a), enter(&b), enter(&c)]);
-    let decline = |token| Op::Decline { key: key(), waiter: WaiterId::new(token) };
-    let unknown = permit("x");
-    assert_eq!(reply(&mut store, &decline(&unknown), 1), Ok(Response::KeyMissing));
-    assert_eq!(reply(&mut store, &decline(&a), 1), Ok(Response::HandedOver));
-    assert_eq!(messages(&mut store), [handed_over(&c)]);
+    assert_eq!(messages(&mut store), [WaiterId::new(&reader)]);
 }
 
 #[test]

@@ -397,7 +397,7 @@ impl Acquire {
                 );
             }
             Err(error) if is_enter && (is_refusal(&error) || error.is_slot_moving()) => {
-                self.on_queue_refused(error, now);
+                self.on_queue_refused(error, sent, now);
             }
             Err(error) => self.on_error(error, sent, now),
         }
@@ -485,11 +485,16 @@ impl Acquire {
     }
 
     /// Goes on with a plain attempt, because the user has no queue, or because a slot that moves serves no script on several keys.
-    fn on_queue_refused(&mut self, error: BackendError, now: Timestamp) {
+    fn on_queue_refused(&mut self, error: BackendError, sent: Timestamp, now: Timestamp) {
         // With `confirm`, the refusal may be that of the wait for replicas, which says nothing about other callers.
         if is_refusal(&error) && self.request.terms.confirm.is_none() {
             self.ticket.refuse_queues(now + REFUSED_PAUSE);
             self.has_queues = false;
+        }
+        // A script may be refused a command after it has stored the entry. A release would offer the lock to this token, and a
+        // plain attempt would take that offer for a whole lease.
+        if is_refusal(&error) {
+            self.tokens.record_ambiguous(true, sent);
         }
         if self.tokens.was_queued() {
             self.tokens.replace();

@@ -1,11 +1,7 @@
 //! Tests of confirmation: the steps, their order, and the fate of grants and renewals without it.
 
 use super::{lease_manager::Leases, *};
-use crate::{
-    Confirm, LeaseState, LossReason, Ttl,
-    op::{QueueEvent, WaiterId},
-    options::HoldLimits,
-};
+use crate::{Confirm, LeaseState, LossReason, Ttl, options::HoldLimits};
 
 /// For a TTL of 3 s: a reply may take 1 s, the acknowledgement 400 ms.
 fn confirm() -> Confirm {
@@ -327,26 +323,4 @@ fn release_and_retain_are_not_confirmed() {
     let (lease, handle) = kept.hold_confirmed("h", 3_000, hold, Some(confirm()), at(0));
     let op = kept.manager.start_release(&lease, handle, at(10)).into_op().expect("sent");
     assert!(matches!(op, Op::Retain(_)), "{op:?}");
-}
-
-/// A refresh has found the lock before the message about its hand-over arrives.
-/// If the message started a second confirmation, the rollback of the first would delete its grant, and the lock
-/// would have two holders.
-#[test]
-fn late_hand_over_starts_no_second_confirmation() {
-    let options = LockOptions { confirm: Some(Confirm::replicas(1)), ..request(30_000, 60_000) };
-    let mut machine = server_queue::waiter(&options, at(0));
-    for reply in [Response::Busy, Response::AlreadyHeld] {
-        let Step::Send { id, .. } = machine.poll(at(0)) else { panic!("an attempt") };
-        machine.handle(Event::Reply(id, Ok(reply)), at(0));
-    }
-    let Step::Send { id, op: Op::Confirmed(_), .. } = machine.poll(at(0)) else {
-        panic!("a confirmation")
-    };
-    let message = QueueEvent::HandedOver { fence: None };
-    machine.handle(Event::Queue(WaiterId::new(&token("me")), message), at(1));
-    assert!(matches!(machine.poll(at(1)), Step::Wait(_)));
-    let too_few = Response::NotReplicated { acked: 0, required: 1, may_remain: false };
-    machine.handle(Event::Reply(id, Ok(too_few)), at(150));
-    assert!(matches!(machine.poll(at(150)), Step::Done(AcquireOutcome::NotReplicated { .. })));
 }

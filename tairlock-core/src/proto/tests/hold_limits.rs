@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{lease_manager::Leases, *};
-use crate::{LeaseState, LossReason, ReleaseOutcome, keys::WaitQueue, options::HoldLimits};
+use crate::{LeaseState, LossReason, ReleaseOutcome, options::HoldLimits};
 
 fn at_most(max: u64) -> HoldLimits {
     HoldLimits { max: Some(ms(max)), min: None }
@@ -29,17 +29,17 @@ fn max_hold_loses_lease_and_releases_key() {
 
 #[test]
 fn max_hold_keeps_ticket_until_release() {
-    let queue = Arc::new(WaitQueue::default());
+    let keys = Arc::default();
     let mut kept = Leases::new();
     let name = Key::new("a").unwrap();
-    let turn = queue.join(&name);
-    let next = queue.join(&name);
+    let turn = holders_ticket(&keys, "a");
+    let next = Ticket::new(&keys, &LockOptions::new(name));
     let (lease, _) = kept.hold_in_turn("a", 300, at_most(1_000), Some(turn), at(0));
     kept.run(at(990), |_| false);
     assert_eq!(lease.state_at(at(1_000)), LeaseState::Lost(LossReason::MaxHold));
-    assert!(!next.is_head(), "the key is still there");
+    assert!(!next.take_news().is_hinted, "the key is still there");
     kept.run(at(1_000), |_| false);
-    assert!(next.is_head());
+    assert!(next.take_news().is_hinted);
 }
 
 #[test]
@@ -60,11 +60,11 @@ fn unrenewed_lease_expires_before_max_hold() {
 
 #[test]
 fn early_release_retains_key_for_min_hold() {
-    let queue = Arc::new(WaitQueue::default());
+    let keys = Arc::default();
     let mut kept = Leases::new();
     let name = Key::new("a").unwrap();
-    let turn = queue.join(&name);
-    let next = queue.join(&name);
+    let turn = holders_ticket(&keys, "a");
+    let next = Ticket::new(&keys, &LockOptions::new(name.clone()));
     let (lease, handle) = kept.hold_in_turn("a", 300, min_hold(1_000), Some(turn), at(0));
     let op = kept.manager.start_release(&lease, handle, at(200)).into_op().expect("sent");
     assert_eq!(lease.state_at(at(200)), LeaseState::Released);
@@ -76,7 +76,7 @@ fn early_release_retains_key_for_min_hold() {
     assert!(kept.manager.is_idle(), "the process may end: the server keeps it");
     kept.run(at(1_001), |_| false);
     assert!(kept.store.token(&name, at(1_000)).unwrap().is_some());
-    assert!(next.is_head(), "it asks the server, like a waiter of another client");
+    assert!(next.take_news().is_hinted, "it asks the server, like a waiter of another client");
     assert_eq!(kept.store.token(&name, at(1_002)), Ok(None));
 }
 

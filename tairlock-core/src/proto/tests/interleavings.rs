@@ -17,7 +17,6 @@ use super::{
 use crate::{
     Lease, LeaseState, LossReason,
     lease::{expiry::Timers, notice::Notices},
-    op::QueueMessage,
     options::HoldLimits,
 };
 
@@ -107,16 +106,19 @@ fn task_that_waits_for_a_loss_is_woken() {
 fn drop_guard(mut leases: Leases, (lease, handle): (Lease, LeaseHandle)) -> bool {
     leases.manager.release_in_background(&lease, handle, at(5));
     leases.manager.take_notices().deliver();
-    matches!(leases.manager.poll(at(50)), Step::Send { op: Op::Leave { .. }, .. })
+    matches!(
+        leases.manager.poll(at(50)),
+        Step::Send { op: Op::Leave { .. } | Op::Release { .. }, .. }
+    )
 }
 
 #[test]
 fn transferred_lease_is_taken_or_released() {
     model(|| {
-        let Fixture { leases, holder, mut next, ticket, .. } =
+        let Fixture { leases, holder, mut next, .. } =
             fixture(&request(30_000, 60_000), HoldLimits::default());
         let manager = thread::spawn(|| drop_guard(leases, holder));
-        let step = next.advance(ticket.take_event().map(Into::into), at(6));
+        let step = next.poll(at(6));
         let is_taken = matches!(step, Step::Done(AcquireOutcome::Granted(_)));
         assert_ne!(is_taken, manager.join().unwrap());
     });
@@ -125,29 +127,27 @@ fn transferred_lease_is_taken_or_released() {
 #[test]
 fn lease_for_a_cancelled_waiter_is_released_once() {
     model(|| {
-        let Fixture { leases, holder, next, ticket, .. } =
+        let Fixture { leases, holder, next, .. } =
             fixture(&request(30_000, 60_000), HoldLimits::default());
         let held = holder.0.token().clone();
         let manager = thread::spawn(|| drop_guard(leases, holder));
         let is_orphaned = next.orphaned_tokens().contains(&held);
-        drop(ticket);
+        drop(next);
         assert_ne!(is_orphaned, manager.join().unwrap());
     });
 }
 
 #[test]
-fn hand_over_is_claimed_or_declined() {
+fn overdue_grant_is_taken_or_released() {
     model(|| {
-        let (queue, waiter) = (Arc::new(WaitQueue::default()), WaiterId::new(&token("me")));
-        let ticket = queue.join(&key());
-        ticket.view().set_waiter_id(waiter);
-        let listener = thread::spawn(move || {
-            let event = QueueEvent::HandedOver { fence: None };
-            !queue.deliver(&QueueMessage { key: key(), waiter, event })
-                || queue.withdraw_hand_over(&key(), waiter)
+        let keys = Arc::default();
+        let mut machine = caller(&keys, &request(30_000, 60_000), "me", at(0));
+        let Step::Send { id, .. } = machine.poll(at(0)) else { panic!("an attempt") };
+        let manager = thread::spawn(move || {
+            let mut manager = LeaseManager::<()>::new(LIMIT).with_keys(keys);
+            matches!(manager.poll(at(2_000)), Step::Send { .. })
         });
-        // The waiter learns of the grant by the message, or by the reply to its refresh.
-        _ = ticket.take_event();
-        assert_ne!(ticket.view().claim(), listener.join().unwrap());
+        let step = machine.advance(Some(Event::Reply(id, Ok(Response::Granted))), at(2_000));
+        assert_ne!(matches!(step, Step::Done(_)), manager.join().unwrap());
     });
 }

@@ -1,16 +1,13 @@
 //! Tests of observers of an election.
 
 use super::*;
-use crate::{
-    election::LeaderState,
-    keys::{KeyObserver, WaitQueue},
-};
+use crate::{election::LeaderState, keys::KeyObserver};
 
 /// An observer, and the server that it reads.
 struct Observed {
     watch: LeaderWatch,
     observer: Arc<KeyObserver>,
-    queue: Arc<WaitQueue>,
+    keys: Arc<Keys>,
     store: Store,
     tracks: bool,
     is_down: bool,
@@ -18,10 +15,10 @@ struct Observed {
 
 impl Observed {
     fn new() -> Self {
-        let queue = Arc::<WaitQueue>::default();
-        let observer = Arc::new(queue.observe(key()));
+        let keys = Arc::<Keys>::default();
+        let observer = Arc::new(KeyObserver::new(&keys, key()));
         let watch = LeaderWatch::new(Arc::clone(&observer), LIMIT);
-        Self { watch, observer, queue, store: Store::new(), tracks: true, is_down: false }
+        Self { watch, observer, keys, store: Store::new(), tracks: true, is_down: false }
     }
 
     /// Runs from `now` on until the next output, or until `end`.
@@ -63,7 +60,7 @@ impl Observed {
         };
         assert!(matches!(self.store.apply(&op, now), Ok(Response::GrantedFenced { .. })));
         if !self.store.take_invalidations().is_empty() {
-            self.queue.notify_head(&key());
+            self.keys.on_changed(&key());
         }
     }
 }
@@ -83,7 +80,7 @@ fn observer_reports_each_change_once() {
     let renewal =
         Renewal { key: key(), token: token("a"), ttl: Ttl::new(ms(5_000)).unwrap(), lease: None };
     _ = observed.store.apply(&Op::RenewBatch(vec![renewal]), at(100));
-    observed.queue.notify_head(&key());
+    observed.keys.on_changed(&key());
     assert!(observed.next(at(100), at(4_000)).1.is_none(), "a renewal is no change");
     let (now, dead) = observed.next(at(4_000), at(20_000));
     assert_eq!(leader(dead), None);
@@ -113,7 +110,7 @@ fn observer_reports_an_outage_and_its_end() {
     observed.is_down = false;
     let (_, again) = observed.next(at(100_000), at(110_000));
     assert_eq!(leader(again), Some(token("a")), "the same leader is known again");
-    observed.queue.close();
+    observed.keys.close();
     assert!(matches!(observed.watch.poll(at(110_000)), Step::Done(None)));
 }
 

@@ -12,7 +12,6 @@ mod lease_manager;
 mod outages;
 #[cfg(not(miri))]
 mod properties;
-mod queue_entry;
 mod queue_hints;
 mod releases;
 mod renewals;
@@ -33,7 +32,7 @@ use std::{sync::Arc, time::Duration};
 use super::*;
 use crate::{
     BackendErrorKind, Confirm, Key, Token, Ttl,
-    keys::{QueueSupport, Ticket, WaitQueue},
+    keys::{Keys, QueueSupport, Ticket},
     memory::Store,
     op::{ConfirmedOp, Renewal},
     options::LockOptions,
@@ -61,8 +60,22 @@ fn request(ttl: u64, wait: u64) -> LockOptions {
     LockOptions { wait: ms(wait), ..LockOptions::new(key()).ttl(ms(ttl)).unwrap() }
 }
 
+/// Returns an acquisition with the token `name` in the client that has these `keys`.
+fn caller(keys: &Arc<Keys>, request: &LockOptions, name: &str, now: Timestamp) -> Acquire {
+    Acquire::new(keys, request, token(name), LIMIT, 7, now)
+}
+
+/// Returns the only acquisition of a client whose server has no queues.
 fn acquire(request: &LockOptions, now: Timestamp) -> Acquire {
-    Acquire::new(request, token("me"), LIMIT, 7, now)
+    caller(&Arc::default(), request, "me", now)
+}
+
+/// Returns the place of a caller that has held the lock `name` since `at(0)`.
+fn holders_ticket(keys: &Arc<Keys>, name: &str) -> Ticket {
+    let options = LockOptions { key: Key::new(name).unwrap(), ..request(30_000, 60_000) };
+    let mut machine = caller(keys, &options, "holder", at(0));
+    run(&mut machine, at(0), |_| Ok(Response::Granted)).unwrap();
+    machine.take_ticket()
 }
 
 /// The facts of a lock that the server granted at `now`.
@@ -73,7 +86,7 @@ fn granted(token: Token, ttl: Ttl, now: Timestamp) -> GrantFacts {
         held_since: now,
         valid_until: now + ttl.validity(),
         fence: None,
-        hands_over: true,
+        was_queued: false,
         partial: false,
         tenure: None,
     }
@@ -304,51 +317,42 @@ fn ambiguous_failure_leaves_orphaned_token() {
 }
 
 #[test]
-fn queued_acquire_sends_nothing_until_notified() {
-    let queue = Arc::new(WaitQueue::default());
-    let (holder, waiter) = (queue.join(&key()), queue.join(&key()));
-    let queued = |from| acquire(&request(1_000, 300), from).with_ticket(Some(waiter.view()));
-    holder.view().set_done(at(0));
-    let mut machine = queued(at(0));
-    assert_eq!(run(&mut machine, at(0), |_| panic!("sent")).unwrap_err(), at(75));
+fn caller_behind_a_holder_sends_nothing_until_its_release() {
+    let keys = Arc::default();
+    let holder = holders_ticket(&keys, "k");
+    let mut machine = caller(&keys, &request(1_000, 300), "me", at(0));
+    assert_eq!(run(&mut machine, at(0), |_| panic!("sent")).unwrap_err(), at(250));
     drop(holder);
-    machine.handle(waiter.take_event().unwrap().into(), at(50));
-    assert!(matches!(
-        run(&mut machine, at(50), |_| Ok(Response::Granted)),
-        Ok(AcquireOutcome::Granted(_))
-    ));
+    let out = run(&mut machine, at(5), |_| Ok(Response::Granted));
+    assert!(matches!(out, Ok(AcquireOutcome::Granted(_))), "{out:?}");
 }
 
 /// Two waiters of one client. The first has just sent its acquire, at `at(0)`.
-fn two_waiters(queue: &Arc<WaitQueue>, wait: u64) -> [(Acquire, Ticket); 2] {
-    let both = [(); 2].map(|()| {
-        let ticket = queue.join(&key());
-        (acquire(&request(9_000, wait), at(0)).with_ticket(Some(ticket.view())), ticket)
-    });
-    let [(mut first, a), (mut second, b)] = both;
-    assert!(matches!(first.poll(at(0)), Step::Send { .. }));
-    assert!(matches!(second.poll(at(0)), Step::Wait(_)));
-    [(first, a), (second, b)]
+fn two_waiters(keys: &Arc<Keys>, wait: u64) -> [Acquire; 2] {
+    let mut both = ["first", "second"].map(|name| caller(keys, &request(9_000, wait), name, at(0)));
+    assert!(matches!(both[0].poll(at(0)), Step::Send { .. }));
+    assert!(matches!(both[1].poll(at(0)), Step::Wait(_)));
+    both
 }
 
 #[test]
 fn fault_is_never_busy_for_waiters_behind() {
-    let queue = Arc::default();
-    let [(mut first, _a), (mut second, _b)] = two_waiters(&queue, 2_000);
+    let keys = Arc::default();
+    let [mut first, mut second] = two_waiters(&keys, 2_000);
     first.handle(Event::Reply(RequestId(1), Err(lost_reply())), at(1_000));
     _ = first.poll(at(1_999));
     let out = run(&mut second, at(2_000), |_| panic!("sent"));
     assert!(matches!(out, Ok(AcquireOutcome::Failed(_))), "{out:?}");
 
     // The server is silent and no timeout has passed: the second asks by itself.
-    let queue = Arc::default();
-    let [_first, (mut second, _b)] = two_waiters(&queue, 500);
+    let keys = Arc::default();
+    let [_first, mut second] = two_waiters(&keys, 500);
     let out = run(&mut second, at(500), |_| Err(lost_reply()));
     assert!(matches!(out, Ok(AcquireOutcome::Failed(_))), "{out:?}");
 
     // The server said that the lock is held.
-    let queue = Arc::default();
-    let [(mut first, _a), (mut second, _b)] = two_waiters(&queue, 500);
+    let keys = Arc::default();
+    let [mut first, mut second] = two_waiters(&keys, 500);
     first.handle(Event::Reply(RequestId(1), Ok(Response::Busy)), at(1));
     let out = run(&mut second, at(500), |_| panic!("sent"));
     assert!(matches!(out, Ok(AcquireOutcome::TimedOut { .. })), "{out:?}");
@@ -356,8 +360,8 @@ fn fault_is_never_busy_for_waiters_behind() {
 
 #[test]
 fn unpolled_waiter_keeps_no_free_lock_from_others() {
-    let queue = Arc::default();
-    let [(mut first, _a), (mut second, b)] = two_waiters(&queue, 30_000);
+    let keys = Arc::default();
+    let [mut first, mut second] = two_waiters(&keys, 30_000);
     first.handle(Event::Reply(RequestId(1), Ok(Response::Busy)), at(1));
     _ = first.poll(at(1));
     // The lock is released now, and the first waiter is polled no more.
@@ -367,9 +371,6 @@ fn unpolled_waiter_keeps_no_free_lock_from_others() {
             Err(until) => now = until,
             Ok(out) => break out,
         }
-        if let Some(event) = b.take_event() {
-            second.handle(event.into(), now);
-        }
     };
     assert!(matches!(out, AcquireOutcome::Granted(_)), "{out:?}");
     assert!(now < at(4_000), "{now:?}");
@@ -377,9 +378,9 @@ fn unpolled_waiter_keeps_no_free_lock_from_others() {
 
 #[test]
 fn close_ends_a_wait_and_reports_the_token() {
-    let queue = Arc::<WaitQueue>::default();
-    let [(mut first, _a), (mut second, _b)] = two_waiters(&queue, 30_000);
-    queue.close();
+    let keys = Arc::<Keys>::default();
+    let [mut first, mut second] = two_waiters(&keys, 30_000);
+    keys.close();
     for machine in [&mut first, &mut second] {
         let out = run(machine, at(5), |_| panic!("sent"));
         assert!(matches!(out, Ok(AcquireOutcome::Closed)), "{out:?}");

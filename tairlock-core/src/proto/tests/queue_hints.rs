@@ -1,15 +1,15 @@
 //! The changes of a key that is waited for in the server's queue.
 
 use super::{
-    server_queue::{enqueued, waiter},
+    server_queue::{Enqueued, channel, client, queued},
     *,
 };
 
-/// A client that knows of no waiters releases the lock by a plain command.
+/// Another library releases the lock, and looks at no queue.
 #[test]
 fn first_waiter_notices_a_plain_release() {
     for is_free_at_the_query in [true, false] {
-        let (_, mut machine) = enqueued(&request(30_000, 60_000));
+        let Enqueued { keys, mut machine, .. } = Enqueued::new(&request(30_000, 60_000));
         assert!(matches!(machine.poll(at(4)), Step::Wait(until) if until == at(5)));
         let Step::Send { id, channel: Channel::Tracking, .. } = machine.poll(at(5)) else {
             panic!("a query on the tracking connection")
@@ -19,65 +19,78 @@ fn first_waiter_notices_a_plain_release() {
         } else {
             machine.handle(Event::Reply(id, Ok(Response::Ttl(None))), at(6));
             assert!(matches!(machine.poll(at(6)), Step::Wait(_)));
-            machine.handle(Event::KeyChanged, at(7));
+            keys.on_changed(&key());
         }
         assert!(matches!(machine.poll(at(7)), Step::Send { op: Op::Enter(_), .. }));
     }
 }
 
-/// A server whose tracking table is full invalidates each key at once.
-#[test]
-fn invalidations_without_a_change_are_bounded() {
-    let mut machine = waiter(&request(30_000, 60_000), at(0));
-    let (mut now, mut sent) = (at(0), 0);
+/// Runs a waiter at `position` for ten seconds, and returns the times of its reads and the number of all its commands.
+fn commands(position: u64, is_table_full: bool) -> (Vec<Timestamp>, usize) {
+    let keys = client(Some(channel()));
+    let mut machine = caller(&keys, &request(30_000, 60_000), "me", at(0));
+    let (mut now, mut reads, mut sent) = (at(0), Vec::new(), 0);
     while now < at(10_000) {
         match machine.poll(now) {
             Step::Send { id, op, .. } => {
                 sent += 1;
                 let reply = match op {
                     Op::Acquire { .. } => Response::Busy,
-                    Op::Enter(_) => Response::Queued { position: 0, holder_ttl: None },
-                    _ => Response::Ttl(None),
+                    Op::Enter(_) => queued(position, None),
+                    _ => {
+                        reads.push(now);
+                        Response::Ttl(None)
+                    }
                 };
                 machine.handle(Event::Reply(id, Ok(reply)), now);
-                machine.handle(Event::KeyChanged, now);
+                if is_table_full {
+                    keys.on_changed(&key());
+                }
             }
             Step::Wait(until) => now = until,
             Step::Done(out) => panic!("{out:?}"),
         }
     }
-    assert!((10..250).contains(&sent), "{sent} commands in 10 s");
+    (reads, sent)
+}
+
+/// A server whose tracking table is full invalidates each key at once.
+#[test]
+fn invalidations_without_a_change_are_bounded() {
+    let (_, sent) = commands(0, true);
+    assert!((10..450).contains(&sent), "{sent} commands in 10 s");
+}
+
+/// A listener can be lost without a sign, so they read again.
+#[test]
+fn only_the_first_two_waiters_watch_the_key() {
+    for position in [0, 1] {
+        assert_eq!(commands(position, false).0, [5, 3_005, 6_005, 9_005].map(at));
+    }
+    assert_eq!(commands(2, false).0, []);
 }
 
 /// Each renewal of a short lease invalidates the key. The release must not be the change that the waiter ignores.
 #[test]
 fn changes_at_the_rate_of_renewals_are_followed_at_once() {
-    let mut machine = enqueued(&request(30_000, 60_000)).1;
+    let mut of = Enqueued::new(&request(30_000, 60_000));
+    assert!(of.run(at(0), at(10)).is_none());
     for change in (1..100).map(|n| at(n * 200)) {
-        machine.handle(Event::KeyChanged, change);
-        let Step::Send { id, op: Op::Enter(_), .. } = machine.poll(change) else {
-            panic!("{change:?}")
-        };
-        let reply = Response::Queued { position: 0, holder_ttl: None };
-        machine.handle(Event::Reply(id, Ok(reply)), change);
+        of.keys.on_changed(&key());
+        assert!(of.run(change, change + ms(10)).is_none());
+        assert!(
+            matches!(std::mem::take(&mut of.sent)[..], [(time, Op::Enter(_))] if time == change)
+        );
     }
 }
 
-/// The key expires and is acquired while the waiter refreshes its entry. The server no longer tracks it for this client.
 #[test]
-fn key_that_changes_during_a_refresh_is_tracked_again() {
-    let queued = || Ok(Response::Queued { position: 0, holder_ttl: Some(ms(10_000)) });
-    let mut machine = enqueued(&request(30_000, 60_000)).1;
-    for refreshed in [at(0), at(1_000)] {
-        if refreshed > at(0) {
-            let Step::Send { id, op: Op::Enter(_), .. } = machine.poll(refreshed) else { panic!() };
-            machine.handle(Event::KeyChanged, refreshed);
-            machine.handle(Event::Reply(id, queued()), refreshed);
-        }
-        assert!(matches!(machine.poll(refreshed), Step::Wait(until) if until == refreshed + ms(5)));
-        let Step::Send { id, op: Op::QueryTtl { .. }, .. } = machine.poll(refreshed + ms(5)) else {
-            panic!()
-        };
-        machine.handle(Event::Reply(id, Ok(Response::Ttl(Some(ms(10_000))))), refreshed + ms(6));
+fn first_waiter_that_cannot_watch_the_key_polls() {
+    let mut of = Enqueued::new(&request(30_000, 60_000));
+    let mut now = at(5);
+    while now < at(3_000) {
+        let until = run(&mut of.machine, now, |op| of.store.apply(op, now)).unwrap_err();
+        assert!(until.since(now) <= ms(100), "at {now:?}");
+        now = until;
     }
 }

@@ -50,7 +50,6 @@ fn background_release_reports_its_first_reply() {
     let remaining = ms(2_000);
     for (reply, outcome, again) in [
         (Ok(Response::Released), Some(ReleaseOutcome::Released), None),
-        (Ok(Response::HandedOver), Some(ReleaseOutcome::Released), None),
         (Ok(Response::KeyMissing), Some(ReleaseOutcome::Expired), None),
         (Ok(Response::HeldByOther), Some(ReleaseOutcome::HeldByOther), None),
         (Ok(Response::Retained), Some(ReleaseOutcome::Retained { remaining }), None),
@@ -124,10 +123,10 @@ fn force_release_ends_only_the_lease_of_its_token() {
 
 #[test]
 fn retained_key_leaves_nothing_in_the_client() {
-    let (mut kept, queue) = (Leases::new(), Arc::new(WaitQueue::default()));
-    let lease = retained(&mut kept, "k", Some(queue.join(&key())));
+    let (mut kept, keys) = (Leases::new(), Arc::default());
+    let lease = retained(&mut kept, "k", Some(holders_ticket(&keys, "k")));
     assert!(kept.store.token(&key(), at(1_999)).unwrap().is_some());
-    assert_eq!((queue.len(&key()), kept.manager.owns(lease.token())), (0, false));
+    assert!(keys.is_empty() && !kept.manager.owns(lease.token()));
 }
 
 #[test]

@@ -1,243 +1,374 @@
-//! The wait in the server's queue: the hand-over, its lease, refreshes, and every way to leave.
+//! The wait in the server's queue: the offer, the claim, the entry, and every way to leave.
 
 use super::*;
 use crate::{
-    LeaseState, LossReason, ReleaseOutcome,
-    op::{PubSubChannel, QueueEntry, QueueEvent, QueueMessage, WaiterId},
+    LeaseState, LossReason, Permits, ReleaseOutcome,
+    op::{EnterMode, PubSubChannel, QueueEntry, QueueMessage, WaiterId},
     options::HoldLimits,
 };
+
+pub(super) const HOUR: u64 = 3_600_000;
 
 pub(super) fn channel() -> PubSubChannel {
     PubSubChannel { name: b"mine".as_slice().into(), is_sharded: false }
 }
 
+/// Returns a client whose server has queues. It receives hints on `channel`.
+pub(super) fn client(channel: Option<PubSubChannel>) -> Arc<Keys> {
+    let keys = Arc::<Keys>::default();
+    keys.set_support(QueueSupport::Full);
+    keys.set_channel(channel);
+    keys
+}
+
 pub(super) fn waiter(request: &LockOptions, now: Timestamp) -> Acquire {
-    acquire(request, now).with_server_queue(Some(channel()))
+    caller(&client(Some(channel())), request, "me", now)
 }
 
-/// A server with the lock held by `holder`, and a waiter in its queue since `at(0)`.
-pub(super) fn enqueued(request: &LockOptions) -> (Store, Acquire) {
-    let mut store = Store::new();
-    store.subscribe(channel());
-    let ttl = Ttl::new(ms(60_000)).unwrap();
-    store.apply(&Op::Acquire { key: key(), token: token("holder"), ttl }, at(0)).unwrap();
-    let mut machine = waiter(request, at(0));
-    let mut sent = Vec::new();
-    let until = run(&mut machine, at(0), |op| {
-        sent.push(format!("{op:?}").split(' ').next().unwrap().to_owned());
-        store.apply(op, at(0))
-    });
-    assert_eq!(sent, ["Acquire", "Enter(QueueEntry"], "the plain command comes first");
-    assert!(until.is_err(), "{until:?}");
-    (store, machine)
+pub(super) fn queued(position: u64, holder_ttl: Option<Duration>) -> Response {
+    Response::Queued { position, holder_ttl, server_time: 77 }
 }
 
-pub(super) fn release(store: &mut Store, name: &str, now: Timestamp) -> Response {
-    store.apply(&Op::Leave { key: key(), token: token(name), retain: None }, now).unwrap()
+pub(super) fn hint(keys: &Keys, name: &str) {
+    keys.on_hint(&QueueMessage { key: key(), waiter: WaiterId::new(&token(name)) });
 }
 
-fn deliver(messages: &[(PubSubChannel, QueueMessage)], machine: &mut Acquire, now: Timestamp) {
-    for (_, QueueMessage { waiter, event, .. }) in messages {
-        machine.handle(Event::Queue(*waiter, *event), now);
+/// A server whose lock is held by `holder`, and the caller `me`, who stands in its queue since `at(0)`.
+pub(super) struct Enqueued {
+    pub(super) store: Store,
+    pub(super) keys: Arc<Keys>,
+    pub(super) machine: Acquire,
+    /// The requests since then, without the reads on the tracking connection.
+    pub(super) sent: Vec<(Timestamp, Op)>,
+}
+
+impl Enqueued {
+    pub(super) fn new(request: &LockOptions) -> Self {
+        Self::with_channel(request, Some(channel()))
+    }
+
+    pub(super) fn with_channel(request: &LockOptions, hints: Option<PubSubChannel>) -> Self {
+        let mut store = Store::new();
+        store.subscribe(channel());
+        let (holder, ttl) = (token("holder").with_permits(request.permits), Ttl::ceil(ms(HOUR)));
+        store.apply(&Op::Acquire { key: key(), token: holder, ttl }, at(0)).unwrap();
+        let keys = client(hints);
+        let machine = caller(&keys, request, "me", at(0));
+        let mut enqueued = Self { store, keys, machine, sent: Vec::new() };
+        enqueued.poll(at(0)).unwrap_err();
+        let first = std::mem::take(&mut enqueued.sent);
+        assert!(matches!(first[..], [(_, Op::Acquire { .. }), (_, Op::Enter(_))]), "{first:?}");
+        enqueued
+    }
+
+    /// Polls the caller until it waits or is done.
+    pub(super) fn poll(&mut self, now: Timestamp) -> Result<AcquireOutcome, Timestamp> {
+        loop {
+            match self.machine.poll(now) {
+                Step::Send { id, op, channel, .. } => {
+                    self.machine.handle(Event::Reply(id, self.store.apply(&op, now)), now);
+                    self.sent.extend((channel == Channel::Command).then_some((now, op)));
+                }
+                Step::Wait(until) => return Err(until),
+                Step::Done(outcome) => return Ok(outcome),
+            }
+        }
+    }
+
+    /// Polls the caller at `now`, and then at each of its timers up to `end`.
+    pub(super) fn run(&mut self, mut now: Timestamp, end: Timestamp) -> Option<AcquireOutcome> {
+        while now <= end {
+            match self.poll(now) {
+                Ok(outcome) => return Some(outcome),
+                Err(until) => now = until,
+            }
+        }
+        None
+    }
+
+    pub(super) fn apply(&mut self, op: &Op, now: Timestamp) -> Response {
+        self.store.apply(op, now).unwrap()
+    }
+
+    /// Sends *leave* for the token `name`, and delivers the hints.
+    pub(super) fn leave(&mut self, name: &str, now: Timestamp) -> Response {
+        let response = self.apply(&Op::Leave { key: key(), token: token(name), retain: None }, now);
+        self.store.take_messages().iter().for_each(|(_, message)| self.keys.on_hint(message));
+        response
+    }
+
+    /// Adds the waiter `name` of another client, which has no hints.
+    fn enter(&mut self, name: &str, now: Timestamp) -> Response {
+        let entry = QueueEntry::without_queue(&key(), &token(name), Ttl::DEFAULT, None);
+        self.apply(&Op::Enter(QueueEntry { mode: EnterMode::Join(None), ..entry }), now)
+    }
+
+    pub(super) fn holder(&self, now: Timestamp) -> Option<Token> {
+        self.store.token(&key(), now).unwrap().cloned()
+    }
+
+    fn entries(&self) -> Vec<&QueueEntry> {
+        let ops = self.sent.iter().map(|(_, op)| op);
+        ops.filter_map(|op| if let Op::Enter(entry) = op { Some(entry) } else { None }).collect()
     }
 }
 
-/// Returns the end of a wait in the queue. The query that tracks the key fails, because there is no listener.
-fn wait(
-    machine: &mut Acquire,
-    now: Timestamp,
-    answer: impl FnMut(&Op) -> Result<Response, BackendError>,
-) -> Timestamp {
-    let tracks_at = run(machine, now, answer).unwrap_err();
-    assert_eq!(tracks_at, now + ms(5));
-    run(machine, tracks_at, |op| panic!("{op:?}")).unwrap_err()
-}
-
-fn handed_over(name: &str) -> Event {
-    let event = QueueEvent::HandedOver { fence: None };
-    Event::Queue(WaiterId::new(&token(name)), event)
+#[track_caller]
+pub(super) fn facts(outcome: Result<AcquireOutcome, Timestamp>) -> GrantFacts {
+    match outcome {
+        Ok(AcquireOutcome::Granted(facts)) => facts,
+        other => panic!("{other:?}"),
+    }
 }
 
 #[test]
-fn handed_over_lease_counts_from_the_last_queued_enter() {
-    let (mut store, mut machine) = enqueued(&request(30_000, 60_000));
-    let refresh = wait(&mut machine, at(1_000), |op| store.apply(op, at(1_001)));
-    assert_eq!(refresh, at(2_000));
-    assert_eq!(release(&mut store, "holder", at(1_500)), Response::HandedOver);
-    deliver(&store.take_messages(), &mut machine, at(1_501));
-    let out = run(&mut machine, at(1_501), |op| panic!("{op:?}"));
-    let Ok(AcquireOutcome::Granted(GrantFacts { sent, valid_until, .. })) = out else { panic!() };
-    assert_eq!(
-        (sent, valid_until),
-        (at(1_000), at(1_000) + Ttl::new(ms(30_000)).unwrap().validity())
-    );
-    assert!(machine.orphaned_tokens().is_empty());
+fn lease_counts_from_the_claim_and_has_its_whole_ttl() {
+    for renew in [true, false] {
+        let options = LockOptions { renew, ..request(30_000, 60_000) };
+        let mut of = Enqueued::new(&options);
+        assert!(of.run(at(0), at(1_500)).is_none());
+        of.leave("holder", at(1_500));
+        assert_eq!(of.store.expires(&key(), at(1_500)), Some(at(1_750)), "an offer is short");
+        let GrantFacts { sent, valid_until, was_queued, .. } = facts(of.poll(at(1_501)));
+        assert_eq!((sent, valid_until), (at(1_501), at(1_501) + options.ttl.validity()));
+        assert_eq!(of.store.expires(&key(), at(1_501)), Some(at(31_501)));
+        assert!(was_queued && of.machine.orphaned_tokens().is_empty());
+    }
 }
 
-/// A release would find the waiters of other clients in the queue.
+#[test]
+fn hint_grants_nothing() {
+    let mut of = Enqueued::new(&request(30_000, 60_000));
+    hint(&of.keys, "other");
+    assert!(of.poll(at(1)).is_err() && of.sent.is_empty(), "it is for another waiter");
+    hint(&of.keys, "me");
+    assert!(of.poll(at(2)).is_err(), "the holder is still there");
+    assert_eq!(of.entries().len(), 1);
+}
+
+/// The hint and the reply arrive on different connections, and the reply may be the older one.
+#[test]
+fn hint_during_an_enter_causes_another_one() {
+    let mut of = Enqueued::new(&request(30_000, 60_000));
+    hint(&of.keys, "me");
+    let Step::Send { id, op, .. } = of.machine.poll(at(1)) else { panic!("an enter") };
+    let reply = of.apply(&op, at(1));
+    of.leave("holder", at(2));
+    assert!(matches!(of.machine.poll(at(2)), Step::Wait(Timestamp::NEVER)));
+    of.machine.handle(Event::Reply(id, Ok(reply)), at(3));
+    assert_eq!(facts(of.poll(at(3))).sent, at(3));
+}
+
+#[test]
+fn lost_hint_costs_time_but_not_the_place() {
+    let mut of = Enqueued::new(&request(30_000, 60_000));
+    assert!(of.run(at(0), at(10)).is_none());
+    of.apply(&Op::Leave { key: key(), token: token("holder"), retain: None }, at(10));
+    // The offer lapses at 260 ms. Two later clients come, and the first of them takes the lock.
+    assert_eq!(of.enter("second", at(300)), Response::Granted);
+    of.enter("third", at(400));
+    assert!(of.run(at(1_000), at(1_000)).is_none());
+    let [gone, again] = of.entries()[..] else { panic!("{:?}", of.sent) };
+    assert!(gone.mode == EnterMode::Refresh && matches!(again.mode, EnterMode::Join(Some(_))));
+    assert_eq!((gone.offer.as_duration(), again.offer.as_duration()), (ms(250), ms(500)));
+    of.leave("second", at(1_100));
+    assert_eq!(facts(of.poll(at(1_100))).token, token("me"), "before the third");
+}
+
+#[test]
+fn offer_time_has_two_round_trips_and_its_limits() {
+    for (ttl, round_trip, offer) in [(30_000, 30, 310), (30_000, 900, 1_000), (120, 1, 120)] {
+        let mut machine = waiter(&request(ttl, 60_000), at(0));
+        let Step::Send { id, .. } = machine.poll(at(0)) else { panic!("an attempt") };
+        let step = machine.advance(Some(Event::Reply(id, Ok(Response::Busy))), at(round_trip));
+        let Step::Send { op: Op::Enter(entry), .. } = step else { panic!("{step:?}") };
+        assert_eq!(entry.offer.as_duration(), ms(offer));
+        assert!(entry.lifetime <= ms(3_000), "a script of an earlier release reads no more");
+    }
+}
+
+#[test]
+fn waiter_with_hints_asks_once_a_second() {
+    let mut of = Enqueued::new(&request(30_000, 60_000));
+    assert!(of.run(at(0), at(5_000)).is_none());
+    let times: Vec<_> = of.sent.iter().map(|(time, _)| *time).collect();
+    assert_eq!(times, [1_000, 2_000, 3_000, 4_000, 5_000].map(at));
+    assert!(of.entries().iter().all(|entry| entry.mode == EnterMode::Refresh));
+}
+
+#[test]
+fn waiter_without_hints_polls_in_the_queue() {
+    for (ttl, longest) in [(30_000, 100), (150, 50)] {
+        let mut of = Enqueued::with_channel(&request(ttl, 60_000), None);
+        assert!(of.run(at(0), at(1_000)).is_none());
+        let times: Vec<_> = of.sent.iter().map(|(time, _)| *time).collect();
+        assert_eq!(times[..5], [1, 3, 7, 15, 31].map(at));
+        let pauses = times.windows(2).map(|pair| pair[1].since(pair[0]));
+        assert_eq!(pauses.max(), Some(ms(longest)));
+        assert!(of.entries().iter().all(|entry| entry.channel.is_none()));
+        of.leave("holder", at(1_000));
+        assert!(matches!(of.run(at(1_000), at(1_100)), Some(AcquireOutcome::Granted(_))));
+    }
+}
+
+#[test]
+fn waiter_asks_when_the_lease_or_offer_that_it_saw_ends() {
+    let mut machine = waiter(&request(30_000, 60_000), at(0));
+    let mut replies = vec![Ok(queued(7, Some(ms(250)))), Ok(Response::Busy)];
+    assert_eq!(run(&mut machine, at(0), |_| replies.pop().unwrap()).unwrap_err(), at(252));
+}
+
+#[test]
+fn min_hold_of_the_holder_is_awaited() {
+    let mut of = Enqueued::new(&request(30_000, 60_000));
+    let retain = Some(Ttl::ceil(ms(200)));
+    of.apply(&Op::Leave { key: key(), token: token("holder"), retain }, at(5));
+    of.store.take_messages().iter().for_each(|(_, message)| of.keys.on_hint(message));
+    let Some(AcquireOutcome::Granted(facts)) = of.run(at(6), at(300)) else { panic!("a grant") };
+    assert_eq!(facts.sent, at(207), "the rest of `min_hold`, and the slack of the server's clock");
+}
+
 #[test]
 fn client_alone_never_pauses() {
-    let (queue, tracker) = (Arc::<WaitQueue>::default(), Arc::<ContentionTracker>::default());
-    queue.set_support(QueueSupport::Full);
+    let keys = client(Some(channel()));
     for now in (0..200).map(at) {
-        let ticket = queue.join(&key());
-        let mut machine = waiter(&request(30_000, 60_000), now)
-            .with_contention(Arc::clone(&tracker))
-            .with_ticket(Some(ticket.view()));
-        assert!(run(&mut machine, now, |_| Ok(Response::Granted)).is_ok(), "{now:?}");
-        tracker.record_release(&key(), now);
-    }
-}
-
-/// The message and the reply to *enter* arrive on different connections.
-#[test]
-fn message_before_the_reply_grants_from_the_first_enter() {
-    let mut machine = waiter(&request(30_000, 60_000), at(0));
-    let Step::Send { id, .. } = machine.poll(at(0)) else { panic!() };
-    machine.handle(Event::Reply(id, Ok(Response::Busy)), at(2));
-    let Step::Send { id, op: Op::Enter(_), .. } = machine.poll(at(2)) else { panic!() };
-    machine.handle(handed_over("me"), at(4));
-    let out = run(&mut machine, at(4), |op| panic!("{op:?}"));
-    assert!(matches!(out, Ok(AcquireOutcome::Granted(GrantFacts { sent, .. })) if sent == at(2)));
-    machine.handle(Event::Reply(id, Ok(Response::Queued { position: 0, holder_ttl: None })), at(5));
-    assert!(machine.orphaned_tokens().is_empty());
-}
-
-/// The refresh may arrive after the release, and would give a retained key its whole TTL.
-#[test]
-fn refresh_beside_the_grant_is_known_to_the_release() {
-    for min in [None, Some(ms(50))] {
-        let options =
-            LockOptions { hold: HoldLimits { min, max: None }, ..request(30_000, 60_000) };
-        let (_, mut machine) = enqueued(&options);
-        let refresh = run(&mut machine, at(5), |op| panic!("{op:?}")).unwrap_err();
-        let Step::Send { op: Op::Enter(_), .. } = machine.poll(refresh) else {
-            panic!("a refresh")
-        };
-        machine.handle(handed_over("me"), refresh);
-        let Step::Done(AcquireOutcome::Granted(facts)) = machine.poll(refresh) else { panic!() };
-        assert_eq!(facts.partial, min.is_some());
-    }
-}
-
-#[test]
-fn message_for_another_token_grants_nothing() {
-    let (_, mut machine) = enqueued(&request(30_000, 60_000));
-    machine.handle(handed_over("other"), at(1));
-    assert!(matches!(machine.poll(at(1)), Step::Wait(_)));
-}
-
-#[test]
-fn late_handover_is_passed_on_and_its_token_not_reused() {
-    let (mut store, mut machine) = enqueued(&request(300, 60_000));
-    assert_eq!(release(&mut store, "holder", at(90)), Response::HandedOver);
-    let messages = store.take_messages();
-    // The process was stopped for longer than the lease.
-    deliver(&messages, &mut machine, at(400));
-    let mut next = None;
-    let mut now = at(400);
-    while next.is_none() {
-        let waits = run(&mut machine, now, |op| {
-            if let Op::Enter(QueueEntry { token, .. }) = op {
-                next = Some(token.clone());
-            }
-            store.apply(op, now)
+        let mut machine = caller(&keys, &request(30_000, 60_000), "me", now);
+        let outcome = run(&mut machine, now, |op| {
+            assert!(matches!(op, Op::Acquire { .. }), "{op:?}");
+            Ok(Response::Granted)
         });
-        now = waits.err().unwrap_or(now);
+        assert!(!facts(outcome).was_queued && !machine.has_waited());
+        machine.take_ticket().end_hold(None, now + ms(1));
     }
-    assert_ne!(next, Some(token("me")));
-}
-
-/// The process was stopped, and reads the reply to *enter* before the message.
-#[test]
-fn message_that_outlives_its_lease_grants_nothing() {
-    let (mut store, mut machine) = enqueued(&request(300, 60_000));
-    assert_eq!(release(&mut store, "holder", at(90)), Response::HandedOver);
-    let late = store.take_messages();
-    let ttl = Ttl::new(ms(60_000)).unwrap();
-    let taken = Op::Acquire { key: key(), token: token("other"), ttl };
-    assert_eq!(store.apply(&taken, at(500)), Ok(Response::Granted));
-    let refresh = wait(&mut machine, at(1_000), |op| store.apply(op, at(1_000)));
-    assert_eq!(refresh, at(1_100), "it waits again, with another token");
-    deliver(&late, &mut machine, at(1_010));
-    assert!(matches!(machine.poll(at(1_010)), Step::Wait(_)), "another client holds the lock");
 }
 
 #[test]
-fn lost_message_is_found_by_the_refresh() {
-    let (mut store, mut machine) = enqueued(&request(30_000, 60_000));
-    release(&mut store, "holder", at(10));
-    let out = run(&mut machine, at(1_000), |op| store.apply(op, at(1_001)));
-    assert!(
-        matches!(out, Ok(AcquireOutcome::Granted(GrantFacts { sent, .. })) if sent == at(1_000))
-    );
+fn caller_begins_with_enter_for_a_second_after_a_busy_lock() {
+    let of = Enqueued::new(&request(30_000, 60_000));
+    drop(of.machine);
+    for (now, enters) in [(999, true), (1_000, false)] {
+        let step = caller(&of.keys, &request(30_000, 60_000), "next", at(now)).poll(at(now));
+        assert_eq!(matches!(step, Step::Send { op: Op::Enter(_), .. }), enters, "at {now}");
+    }
 }
 
 #[test]
-fn first_two_waiters_enter_when_the_holder_has_expired() {
-    let mut machine = waiter(&request(30_000, 60_000), at(0));
-    let queued = |position| Response::Queued { position, holder_ttl: Some(ms(500)) };
-    let mut replies = vec![Ok(queued(2)), Ok(Response::Busy)];
-    let until = run(&mut machine, at(0), |_| replies.pop().unwrap());
-    assert_eq!(until.unwrap_err(), at(1_000), "another waiter takes over");
-    assert_eq!(wait(&mut machine, at(1_000), |_| Ok(queued(1))), at(1_502));
+fn deadline_takes_an_offer_or_leaves_the_queue() {
+    let mut of = Enqueued::new(&request(30_000, 500));
+    assert_eq!(of.machine.orphaned_tokens(), [token("me")], "a cancelled waiter must leave");
+    assert!(matches!(of.run(at(0), at(500)), Some(AcquireOutcome::TimedOut { .. })));
+    assert_eq!(of.apply(&Op::CountWaiters(key()), at(500)), Response::Waiters(0));
+    assert!(of.machine.orphaned_tokens().is_empty());
+
+    let mut of = Enqueued::new(&request(30_000, 500));
+    of.apply(&Op::Leave { key: key(), token: token("holder"), retain: None }, at(499));
+    assert_eq!(facts(of.poll(at(500))).sent, at(500));
+}
+
+/// Otherwise no caller of a busy client would reach the front of a queue that is longer than its wait.
+#[test]
+fn next_caller_enters_at_the_lines_time_of_arrival() {
+    for is_cancelled in [true, false] {
+        let mut of = Enqueued::new(&request(30_000, 500));
+        let mut next = caller(&of.keys, &request(20_000, 60_000), "next", at(1));
+        run(&mut next, at(1), |op| panic!("{op:?}")).unwrap_err();
+        of.enter("other client", at(2));
+        if !is_cancelled {
+            assert!(matches!(of.run(at(2), at(500)), Some(AcquireOutcome::TimedOut { .. })));
+        }
+        assert_eq!(of.machine.orphaned_tokens(), [token("me")]);
+        of.machine = next;
+        of.leave("me", at(500));
+        assert!(of.poll(at(500)).is_err());
+        of.leave("holder", at(501));
+        assert_eq!(facts(of.poll(at(501))).token, token("next"));
+        assert_eq!(of.store.expires(&key(), at(501)), Some(at(20_501)), "its own TTL");
+
+        // The grant ends that time: the client's next caller stands behind the other client.
+        let _holder = of.machine.take_ticket();
+        let mut last = caller(&of.keys, &request(20_000, 60_000), "last", at(502));
+        let entry = loop_until_enter(&mut last, at(502));
+        assert_eq!(entry.mode, EnterMode::Join(None));
+    }
+}
+
+fn loop_until_enter(machine: &mut Acquire, mut now: Timestamp) -> QueueEntry {
+    loop {
+        match machine.poll(now) {
+            Step::Send { op: Op::Enter(entry), .. } => return entry,
+            Step::Wait(until) => now = until,
+            other => panic!("{other:?}"),
+        }
+    }
 }
 
 #[test]
-fn request_to_enter_again_is_followed_at_once() {
-    let (mut store, mut machine) = enqueued(&request(30_000, 60_000));
-    let retain = Some(Ttl::new(ms(200)).unwrap());
-    store.apply(&Op::Leave { key: key(), token: token("holder"), retain }, at(5)).unwrap();
-    deliver(&store.take_messages(), &mut machine, at(6));
-    let until = wait(&mut machine, at(6), |op| store.apply(op, at(6)));
-    assert_eq!(until, at(207), "the rest of `min_hold`, and the slack of the server's clock");
+fn late_claim_is_released_and_its_token_not_reused() {
+    let mut of = Enqueued::new(&request(300, 60_000));
+    of.leave("holder", at(90));
+    let Step::Send { id, op, .. } = of.machine.poll(at(90)) else { panic!("a claim") };
+    let reply = of.apply(&op, at(90));
+    // The process was stopped for longer than the lease.
+    of.machine.handle(Event::Reply(id, Ok(reply)), at(400));
+    let Some(AcquireOutcome::Granted(facts)) = of.run(at(400), at(600)) else { panic!("a grant") };
+    assert!(matches!(of.sent[0], (_, Op::Leave { .. })) && facts.token != token("me"));
+}
+
+/// The user may lack the permission for the queue's scripts.
+#[test]
+fn late_grant_without_an_entry_is_plainly_released() {
+    let mut machine = waiter(&request(100, 1_000), at(0));
+    let Step::Send { id, .. } = machine.poll(at(0)) else { panic!("asks") };
+    let step = machine.advance(Some(Event::Reply(id, Ok(Response::Granted))), at(97));
+    assert!(matches!(step, Step::Send { op: Op::Release { .. }, .. }), "{step:?}");
 }
 
 #[test]
-fn deadline_leaves_the_queue_and_passes_the_lock_on() {
-    let (mut store, mut machine) = enqueued(&request(30_000, 500));
-    assert!(!machine.orphaned_tokens().is_empty(), "a cancelled waiter must leave");
-    release(&mut store, "holder", at(499));
-    let out = run(&mut machine, at(500), |op| {
-        assert!(matches!(op, Op::Leave { .. }), "{op:?}");
-        store.apply(op, at(500))
+fn unfair_waiter_joins_no_queue() {
+    let mut machine = waiter(&LockOptions { fair: false, ..request(30_000, 60_000) }, at(0));
+    let until = run(&mut machine, at(0), |op| {
+        assert!(matches!(op, Op::Acquire { .. }), "{op:?}");
+        Ok(Response::Busy)
     });
-    assert!(matches!(out, Ok(AcquireOutcome::TimedOut { .. })), "{out:?}");
-    assert!(store.is_empty(at(500)) && machine.orphaned_tokens().is_empty());
+    assert!(until.is_err());
+}
+
+#[test]
+fn permanent_error_of_a_refresh_fails_at_once() {
+    let mut of = Enqueued::new(&request(30_000, 60_000));
+    let error = BackendError::new(BackendErrorKind::Auth, "no");
+    let out = run(&mut of.machine, at(1_000), |_| Err(error.clone()));
+    assert!(matches!(out, Ok(AcquireOutcome::Failed(_))), "{out:?}");
+    assert_eq!(of.machine.orphaned_tokens(), [token("me")]);
+}
+
+fn denied() -> BackendError {
+    BackendError::new(BackendErrorKind::Permission, "NOPERM")
 }
 
 #[test]
 fn server_without_a_queue_is_waited_for_without_it() {
     let mut machine = waiter(&request(30_000, 60_000), at(0));
-    let mut sent = Vec::new();
+    let mut enters = 0;
     let until = run(&mut machine, at(0), |op| match op {
-        Op::Enter(_) => Err(BackendError::new(BackendErrorKind::Permission, "NOPERM")),
-        op => {
-            sent.push(op.clone());
-            Ok(Response::Busy)
+        Op::Enter(_) => {
+            enters += 1;
+            Err(denied())
         }
+        _ => Ok(Response::Busy),
     });
-    assert!(until.unwrap_err() > at(0));
-    assert!(matches!(sent[..], [Op::Acquire { .. }]), "{sent:?}");
-    assert!(machine.orphaned_tokens().is_empty());
+    assert!(until.unwrap_err() > at(0) && enters == 1);
+    assert_eq!(machine.orphaned_tokens(), [token("me")], "the script may have stored its entry");
 }
 
-/// The first attempt joins the queue, because the lock was busy a moment ago.
 #[test]
 fn refused_enter_is_not_reported_as_busy() {
-    let tracker = Arc::<ContentionTracker>::default();
-    let new = || waiter(&request(30_000, 500), at(0)).with_contention(Arc::clone(&tracker));
-    run(&mut new(), at(0), |op| match op {
-        Op::Enter(_) => Ok(Response::Queued { position: 1, holder_ttl: None }),
-        _ => Ok(Response::Busy),
-    })
-    .unwrap_err();
     for (replied, is_over) in [(at(1), false), (at(60_000), true)] {
-        let mut machine = new();
-        let Step::Send { id, op: Op::Enter(_), .. } = machine.poll(at(0)) else { panic!() };
-        let error = BackendError::new(BackendErrorKind::Permission, "NOPERM");
-        machine.handle(Event::Reply(id, Err(error)), replied);
-        match machine.poll(replied) {
+        let mut machine = waiter(&request(30_000, 500), at(0));
+        let Step::Send { id, .. } = machine.poll(at(0)) else { panic!("an attempt") };
+        let step = machine.advance(Some(Event::Reply(id, Ok(Response::Busy))), at(0));
+        let Step::Send { id, op: Op::Enter(_), .. } = step else { panic!("{step:?}") };
+        match machine.advance(Some(Event::Reply(id, Err(denied()))), replied) {
             Step::Send { op: Op::Acquire { .. }, .. } => assert!(!is_over),
             Step::Done(AcquireOutcome::Failed(_)) => assert!(is_over),
             other => panic!("{other:?}"),
@@ -245,45 +376,78 @@ fn refused_enter_is_not_reported_as_busy() {
     }
 }
 
-/// The lock is handed over to the entry, and the reply to the first plain acquire after that is lost.
+/// A plain attempt would answer "yours" to the offer, which ends after 250 ms.
 #[test]
-fn handover_after_refused_refresh_counts_from_queued_enter() {
-    let (_, mut machine) = enqueued(&request(30_000, 60_000));
-    let (mut now, mut attempts) = (at(1_000), 0);
-    let out = loop {
-        let step = run(&mut machine, now, |op| match op {
-            Op::Enter(_) => Err(BackendError::new(BackendErrorKind::Permission, "NOPERM")),
-            _ if attempts == 0 => {
-                attempts += 1;
-                Err(BackendError::ambiguous(BackendErrorKind::Timeout, "no reply"))
-            }
-            _ => Ok(Response::AlreadyHeld),
-        });
-        match step {
-            Ok(out) => break out,
-            Err(until) => {
-                assert!(!machine.orphaned_tokens().is_empty(), "the entry is still there");
-                now = until;
-            }
-        }
-    };
-    assert!(matches!(out, AcquireOutcome::Granted(GrantFacts { sent, .. }) if sent == at(0)));
+fn token_that_was_queued_is_never_sent_with_a_plain_attempt() {
+    let mut of = Enqueued::new(&request(30_000, 60_000));
+    of.leave("holder", at(10));
+    let until = run(&mut of.machine, at(10), |op| match op {
+        Op::Enter(_) => Err(denied()),
+        op => of.store.apply(op, at(10)),
+    });
+    assert!(until.is_err(), "{until:?}");
+    assert_eq!(of.machine.orphaned_tokens(), [token("me")]);
+    let Some(AcquireOutcome::Granted(facts)) = of.run(at(10), at(400)) else { panic!("a grant") };
+    assert!(
+        facts.token != token("me")
+            && of.store.expires(&key(), facts.sent) > Some(facts.valid_until)
+    );
 }
 
 #[test]
-fn handover_to_a_confirmed_lock_waits_for_replicas() {
-    let confirm = Some(Confirm::replicas(1));
-    let options = LockOptions { confirm, ..request(30_000, 60_000) };
-    let mut machine = waiter(&options, at(0));
-    let queued = Response::Queued { position: 0, holder_ttl: None };
-    let mut replies = vec![Ok(queued), Ok(Response::Busy)];
+fn claim_of_a_confirmed_lock_waits_for_replicas() {
+    let keys = client(Some(channel()));
+    let options = request(30_000, 60_000).confirm(Confirm::replicas(1));
+    let mut machine = caller(&keys, &options, "me", at(0));
+    let mut replies = vec![Ok(queued(5, None)), Ok(Response::Busy)];
     run(&mut machine, at(0), |_| replies.pop().unwrap()).unwrap_err();
-    machine.handle(handed_over("me"), at(9));
-    let out = run(&mut machine, at(9), |op| {
-        assert!(matches!(op, Op::Confirmed(_)), "{op:?}");
-        Ok(Response::AlreadyHeld)
-    });
-    assert!(matches!(out, Ok(AcquireOutcome::Granted(GrantFacts { sent, .. })) if sent == at(0)));
+    hint(&keys, "me");
+    let Step::Send { id, op: Op::Confirmed(confirmed), .. } = machine.poll(at(9)) else { panic!() };
+    // A claim may write nothing, and then the replicas would acknowledge nothing.
+    let mut sequence = ConfirmSequence::new(&confirmed);
+    assert!(matches!(sequence.next_op().0, Op::Enter(_)));
+    assert!(sequence.on_reply(Ok(Response::AlreadyHeld)).is_none());
+    assert!(matches!(sequence.next_op().0, Op::RenewBatch(_)));
+
+    // The rollback of this confirmation would delete the grant of a second one.
+    hint(&keys, "me");
+    assert!(matches!(machine.poll(at(10)), Step::Wait(_)));
+    let too_few = Response::NotReplicated { acked: 0, required: 1, may_remain: false };
+    let step = machine.advance(Some(Event::Reply(id, Ok(too_few))), at(150));
+    assert!(matches!(step, Step::Done(AcquireOutcome::NotReplicated { .. })), "{step:?}");
+}
+
+/// Returns the commands that `count` readers of one client send in ten seconds behind a writer.
+fn commands_of_idle_readers(count: usize, hints: Option<PubSubChannel>) -> usize {
+    let (keys, mut store) = (client(hints), Store::new());
+    store.subscribe(channel());
+    let writer = token("writer").with_permits(Some(Permits::WRITE));
+    store
+        .apply(&Op::Acquire { key: key(), token: writer, ttl: Ttl::ceil(ms(HOUR)) }, at(0))
+        .unwrap();
+    let options = request(30_000, 60_000).with_permits(Permits::READ);
+    let reader = |number: usize| (at(0), caller(&keys, &options, &number.to_string(), at(0)));
+    let mut readers: Vec<_> = (0..count).map(reader).collect();
+    let (mut now, mut commands) = (at(0), 0);
+    while now < at(12_000) {
+        for (due, reader) in readers.iter_mut().filter(|(due, _)| *due <= now) {
+            let until = run(reader, now, |op| {
+                commands += usize::from(now >= at(2_000));
+                store.apply(op, now)
+            });
+            *due = until.unwrap_err();
+        }
+        now = readers.iter().map(|(due, _)| *due).min().unwrap();
+    }
+    commands
+}
+
+#[test]
+fn idle_waiters_for_permits_cost_the_same_however_many_they_are() {
+    for hints in [Some(channel()), None] {
+        let [few, many] = [10, 1_000].map(|count| commands_of_idle_readers(count, hints.clone()));
+        assert!(few == many && (10..=200).contains(&many), "{few} and {many} in 10 s");
+    }
 }
 
 fn grant(name: &str, ttl: Ttl) -> Grant {
@@ -291,53 +455,40 @@ fn grant(name: &str, ttl: Ttl) -> Grant {
     Grant { key: key(), ttl, renew: true, hold: HoldLimits::default(), confirm: None, facts }
 }
 
-/// By the guard, in the background, and for a cancelled waiter.
+/// By the guard, in the background, and for a cancelled waiter. The holders have never met another client.
 #[test]
-fn every_release_hands_the_lock_over() {
-    let mut store = Store::new();
-    store.subscribe(channel());
-    let mut manager = LeaseManager::<()>::new(LIMIT).with_server_queue(QueueSupport::Full);
-    let ttl = Ttl::new(ms(60_000)).unwrap();
-    for name in ["a", "b", "c", "d"] {
-        let (key, token, channel) = (key(), token(name), channel());
-        let entry = QueueEntry { key, token, ttl, fenced: None, channel, is_refresh: false };
-        store.apply(&Op::Enter(entry), at(0)).unwrap();
-    }
-    let holder = |store: &Store| store.token(&key(), at(0)).unwrap().cloned();
+fn every_release_offers_the_lock() {
+    let mut of = Enqueued::new(&request(30_000, 60_000));
+    of.enter("c", at(0));
+    of.enter("d", at(0));
+    let mut manager = LeaseManager::<()>::new(LIMIT).with_keys(client(None));
+    let ttl = Ttl::ceil(ms(HOUR));
 
-    let (lease, handle) = manager.register(grant("a", ttl), (), None, at(0));
+    let (lease, handle) = manager.register(grant("holder", ttl), (), None, at(0));
     let mut release = manager.start_release(&lease, handle, at(0));
-    let reply = run(&mut release, at(0), |op| store.apply(op, at(0))).unwrap();
+    let reply = run(&mut release, at(0), |op| of.store.apply(op, at(0))).unwrap();
     assert_eq!(manager.finish_release(reply, at(0)), Ok(ReleaseOutcome::Released));
-    assert_eq!(holder(&store), Some(token("b")));
+    assert_eq!(of.holder(at(0)), Some(token("me")));
 
-    let (lease, handle) = manager.register(grant("b", ttl), (), None, at(0));
+    let (lease, handle) = manager.register(grant("me", ttl), (), None, at(0));
     manager.release_in_background(&lease, handle, at(0));
-    run(&mut manager, at(0), |op| store.apply(op, at(0))).unwrap_err();
-    assert_eq!(holder(&store), Some(token("c")));
+    run(&mut manager, at(0), |op| of.store.apply(op, at(0))).unwrap_err();
+    assert_eq!(of.holder(at(0)), Some(token("c")));
 
-    let (key, token_of_c) = (key(), token("c"));
-    let orphan = OrphanedToken {
-        key,
-        token: token_of_c,
-        expires_at: at(9_000),
-        channel: None,
-        resend: true,
-    };
+    let (key, expires_at) = (key(), at(9_000));
+    let orphan = OrphanedToken { key, token: token("c"), expires_at, channel: None, resend: true };
     manager.release_orphan(orphan, at(0));
-    run(&mut manager, at(0), |op| store.apply(op, at(0))).unwrap_err();
-    assert_eq!(holder(&store), Some(token("d")));
+    run(&mut manager, at(0), |op| of.store.apply(op, at(0))).unwrap_err();
+    assert_eq!(of.holder(at(0)), Some(token("d")));
 }
 
 #[test]
-fn max_hold_counts_from_the_handover() {
-    let mut manager = LeaseManager::<()>::new(LIMIT).with_server_queue(QueueSupport::Full);
-    let ttl = Ttl::new(ms(60_000)).unwrap();
-    let Grant { facts, .. } = grant("a", ttl);
-    let facts = GrantFacts { held_since: at(900), ..facts };
+fn max_hold_counts_from_the_transfer() {
+    let mut manager = LeaseManager::<()>::new(LIMIT);
+    let ttl = Ttl::ceil(ms(60_000));
+    let facts = GrantFacts { held_since: at(900), ..grant("a", ttl).facts };
     let hold = HoldLimits { max: Some(ms(500)), min: None };
-    let grant = Grant { hold, facts, ..grant("a", ttl) };
-    let (lease, _) = manager.register(grant, (), None, at(900));
+    let (lease, _) = manager.register(Grant { hold, facts, ..grant("a", ttl) }, (), None, at(900));
     assert_eq!(lease.state_at(at(1_399)), LeaseState::Held);
     assert_eq!(lease.state_at(at(1_400)), LeaseState::Lost(LossReason::MaxHold));
 }

@@ -1,27 +1,21 @@
 //! Tests of several locks whose first attempts share a request.
 
-use super::*;
-use crate::op::PubSubChannel;
+use super::{server_queue::client, *};
 use crate::sync::Mutex;
 
 struct Locks {
     store: Store,
-    tracker: Arc<ContentionTracker>,
-    /// `None` if the client receives no messages of the server's queues.
-    channel: Option<PubSubChannel>,
+    keys: Arc<Keys>,
 }
 
 impl Locks {
     fn new() -> Self {
-        Self { store: Store::new(), tracker: Arc::default(), channel: None }
+        Self { store: Store::new(), keys: Arc::default() }
     }
 
     fn acquire(&self, name: &str, now: Timestamp) -> Mutex<Acquire> {
         let options = LockOptions { key: Key::new(name).unwrap(), ..request(10_000, 60_000) };
-        let acquire = Acquire::new(&options, token(name), LIMIT, 7, now)
-            .with_contention(Arc::clone(&self.tracker))
-            .with_server_queue(self.channel.clone());
-        Mutex::new(acquire)
+        Mutex::new(caller(&self.keys, &options, name, now))
     }
 
     fn hold(&mut self, name: &str, now: Timestamp) {
@@ -54,20 +48,20 @@ fn locks_before_the_first_busy_one_are_kept() {
     let out = run(&mut a, at(2), |op| panic!("{op:?}"));
     assert!(matches!(out, Ok(AcquireOutcome::Granted(GrantFacts { sent, .. })) if sent == at(1)));
     assert!(a.orphaned_tokens().is_empty());
-    assert!(run(&mut b, at(2), |op| panic!("{op:?}")).is_err(), "it waits");
+    assert!(run(&mut b, at(1), |op| panic!("{op:?}")).is_err(), "it waits");
     assert!(run(&mut c, at(2), |op| panic!("{op:?}")).is_ok());
 }
 
 #[test]
 fn nothing_is_attempted_behind_a_lock_that_was_busy() {
     // With a queue on the server, the busy lock is not attempted either, because the caller joins the queue.
-    for (channel, attempts) in [(Some(PubSubChannel::generate()), 1), (None, 2)] {
-        let mut locks = Locks { channel, ..Locks::new() };
+    for (keys, attempts) in [(client(None), 1), (Arc::default(), 2)] {
+        let mut locks = Locks { keys, ..Locks::new() };
         locks.hold("b", at(0));
-        let busy = [locks.acquire("b", at(1))];
-        assert_eq!(locks.send(&busy, at(1)), (1, 0));
+        assert_eq!(locks.send(&[locks.acquire("b", at(1))], at(1)), (1, 0));
         let acquires = ["a", "b", "c"].map(|name| locks.acquire(name, at(20)));
         assert_eq!(locks.send(&acquires, at(20)), (attempts, 1));
+        drop(acquires);
         // The other holder has left long ago.
         let acquires = ["b", "c"].map(|name| locks.acquire(name, at(20_000)));
         assert_eq!(locks.send(&acquires, at(20_000)), (2, 2));

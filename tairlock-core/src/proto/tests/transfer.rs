@@ -1,22 +1,14 @@
 //! The transfer of a lease to the next waiter of the same client.
 
-use super::{lease_manager::Leases, *};
-use crate::{
-    Lease, LeaseState,
-    keys::TicketView,
-    op::{PubSubChannel, QueueEvent, QueueMessage, WaiterId},
-    options::HoldLimits,
-};
+use super::{lease_manager::Leases, server_queue::client, *};
+use crate::{Lease, LeaseState, options::HoldLimits};
 
 /// A client whose server has a queue, with the lock's holder and a waiter behind it.
 pub(super) struct Fixture {
     pub(super) leases: Leases,
-    queue: Arc<WaitQueue>,
+    keys: Arc<Keys>,
     pub(super) holder: (Lease, LeaseHandle),
     pub(super) next: Acquire,
-    /// The places of both in the queue.
-    holders_place: TicketView,
-    pub(super) ticket: Ticket,
 }
 
 /// The lock is held since `at(0)` with a TTL of 30 s, and `wanted` by the next caller.
@@ -25,16 +17,12 @@ pub(super) fn fixture(wanted: &LockOptions, hold: HoldLimits) -> Fixture {
 }
 
 fn fixture_with_ttl(ttl: u64, wanted: &LockOptions, hold: HoldLimits) -> Fixture {
-    let queue = Arc::new(WaitQueue::default());
-    let mut leases = Leases::new();
-    leases.manager = LeaseManager::new(LIMIT).with_server_queue(QueueSupport::Full);
-    let first = queue.join(&key());
-    let holders_place = first.view();
-    let holder = leases.hold_in_turn("k", ttl, hold, Some(first), at(0));
-    let ticket = queue.join(&key());
-    let mut next = acquire(wanted, at(1)).with_ticket(Some(ticket.view()));
+    let (keys, mut leases) = (client(None), Leases::new());
+    leases.manager = LeaseManager::new(LIMIT).with_keys(Arc::clone(&keys));
+    let holder = leases.hold_in_turn("k", ttl, hold, Some(holders_ticket(&keys, "k")), at(0));
+    let mut next = caller(&keys, wanted, "me", at(1));
     assert!(run(&mut next, at(1), |op| panic!("{op:?}")).is_err(), "it waits for the holder");
-    Fixture { leases, queue, holder, next, holders_place, ticket }
+    Fixture { leases, keys, holder, next }
 }
 
 impl Fixture {
@@ -49,9 +37,6 @@ impl Fixture {
 
     /// Polls the waiter as a driver does.
     fn poll_next(&mut self, now: Timestamp) -> Result<AcquireOutcome, Timestamp> {
-        if let Some(notification) = self.ticket.take_event() {
-            self.next.handle(notification.into(), now);
-        }
         run(&mut self.next, now, |op| panic!("{op:?}"))
     }
 }
@@ -106,14 +91,14 @@ fn lease_is_transferred_32_times_at_most() {
         let Ok(AcquireOutcome::Granted(facts)) = of.poll_next(at(1)) else { panic!() };
         let (ttl, hold) = (wanted.ttl, wanted.hold);
         let grant = Grant { key: key(), ttl, renew: true, hold, confirm: None, facts };
-        let ticket = std::mem::replace(&mut of.ticket, of.queue.join(&key()));
+        let ticket = of.next.take_ticket();
         of.holder = of.leases.manager.register(grant, (), Some(ticket), at(1));
-        of.next = acquire(&wanted, at(1)).with_ticket(Some(of.ticket.view()));
+        of.next = caller(&of.keys, &wanted, "me", at(1));
         assert!(of.poll_next(at(1)).is_err(), "it waits for the holder");
     }
     of.leases.manager.release_in_background(&of.holder.0, of.holder.1, at(1));
     let sends = of.leases.run(at(1), |_| false);
-    assert!(matches!(sends[..], [(_, Op::Leave { .. })]), "{sends:?}");
+    assert!(matches!(sends[..], [(_, Op::Release { .. })]), "{sends:?}");
     assert!(of.leases.manager.is_idle(), "a lease that was taken is not under way");
 }
 
@@ -159,107 +144,6 @@ fn cancelled_waiter_releases_the_transferred_lease() {
     assert_eq!(of.next.orphaned_tokens(), [of.holder.0.token().clone()]);
 }
 
-/// A waiter that received its lock by the reply to a refresh may receive the message of the same hand-over later.
-#[test]
-fn late_message_about_a_transferred_lease_is_not_declined() {
-    let mut of = fixture(&request(30_000, 60_000), HoldLimits::default());
-    // The holder was in the server's queue before.
-    let waiter = WaiterId::new(of.holder.0.token());
-    of.holders_place.set_waiter_id(waiter);
-    assert!(of.drop_guard(at(5)));
-    let event = QueueEvent::HandedOver { fence: None };
-    assert!(of.queue.deliver(&QueueMessage { key: key(), waiter, event }));
-}
-
-/// Declining the queue's late message would free the detached lock.
-#[test]
-fn late_message_about_a_detached_lease_is_not_declined() {
-    let mut of = fixture(&request(30_000, 60_000), HoldLimits::default());
-    let waiter = WaiterId::new(of.holder.0.token());
-    of.holders_place.set_waiter_id(waiter);
-    drop(of.leases.manager.detach(&of.holder.0, of.holder.1, at(5)).unwrap());
-    of.leases.manager.take_notices().deliver();
-    let event = QueueEvent::HandedOver { fence: None };
-    assert!(of.queue.deliver(&QueueMessage { key: key(), waiter, event }));
-}
-
-/// Two waiters of one client, of which the first is in the server's queue since `at(0)`.
-fn waiters(queue: &Arc<WaitQueue>) -> [(Ticket, Acquire); 2] {
-    queue.set_subscribed(true);
-    let [first, next] = ["first", "next"].map(|name| {
-        let ticket = queue.join(&key());
-        let machine = Acquire::new(&request(30_000, 60_000), token(name), LIMIT, 7, at(0))
-            .with_ticket(Some(ticket.view()))
-            .with_server_queue(Some(PubSubChannel::generate()));
-        (ticket, machine)
-    });
-    let mut waiters = [first, next];
-    for (_, machine) in &mut waiters {
-        let until = run(machine, at(0), |op| match op {
-            Op::Enter(_) => Ok(Response::Queued { position: 5, holder_ttl: None }),
-            _ => Ok(Response::Busy),
-        });
-        assert!(until.is_err());
-    }
-    waiters
-}
-
-#[test]
-fn cancelled_waiter_leaves_its_place_to_the_next_one() {
-    for is_handed_over in [false, true] {
-        let queue = Arc::<WaitQueue>::default();
-        let [(ticket, first), (next_ticket, mut next)] = waiters(&queue);
-        let (waiter, event) =
-            (WaiterId::new(&token("first")), QueueEvent::HandedOver { fence: None });
-        let message = QueueMessage { key: key(), waiter, event };
-        if is_handed_over {
-            assert!(queue.deliver(&message));
-        }
-        let orphaned = first.orphaned_tokens();
-        drop((ticket, first));
-        next.handle(next_ticket.take_event().expect("the head").into(), at(10));
-        let Step::Send { op, .. } = next.poll(at(10)) else { panic!("a request") };
-        if is_handed_over {
-            assert_eq!(orphaned, [token("first")], "the lock is passed on at once");
-            assert!(!matches!(op, Op::Enter(entry) if entry.is_refresh));
-        } else {
-            assert_eq!(orphaned, []);
-            assert!(matches!(op, Op::Enter(of) if of.is_refresh && of.token == token("first")));
-            assert!(queue.deliver(&message), "messages reach the new owner");
-        }
-    }
-}
-
-#[test]
-fn waiter_whose_time_is_over_leaves_its_place_to_the_next_one() {
-    let queue = Arc::<WaitQueue>::default();
-    let [(_ticket, mut first), (_next_ticket, next)] = waiters(&queue);
-    let out = run(&mut first, at(60_000), |op| panic!("{op:?}"));
-    assert!(matches!(out, Ok(AcquireOutcome::TimedOut { .. })), "{out:?}");
-    assert_eq!(first.orphaned_tokens(), []);
-    assert_eq!(next.orphaned_tokens(), [token("first")], "it would have to leave the queue");
-}
-
-#[test]
-fn transferred_place_keeps_the_start_of_its_lease() {
-    let [(ticket, first), (_next_ticket, mut next)] = waiters(&Arc::default());
-    assert_eq!(first.orphaned_tokens(), []);
-    drop((ticket, first));
-    next.handle(Event::QueueHead, at(10));
-    let event = QueueEvent::HandedOver { fence: None };
-    let step = next.advance(Some(Event::Queue(WaiterId::new(&token("first")), event)), at(10));
-    let Step::Done(AcquireOutcome::Granted(facts)) = step else { panic!("{step:?}") };
-    assert_eq!(facts.sent, at(0));
-}
-
-/// The refresh could arrive later, and acquire the lock with a token that is no longer in use.
-#[test]
-fn place_with_a_refresh_in_flight_is_given_up() {
-    let [(_ticket, mut first), _next] = waiters(&Arc::default());
-    assert!(matches!(first.poll(at(1_000)), Step::Send { op: Op::Enter(_), .. }));
-    assert_eq!(first.orphaned_tokens(), [token("first")]);
-}
-
 /// `Client::force_release` promises that a guard of the same client learns of it at once.
 #[test]
 fn force_released_lease_under_way_is_not_taken() {
@@ -268,5 +152,5 @@ fn force_released_lease_under_way_is_not_taken() {
     assert!(of.drop_guard(at(5)));
     // The server deleted the key, and told this client whose token it held.
     assert!(of.leases.manager.on_force_released(&token));
-    assert!(!matches!(of.next.advance(Some(Event::QueueHead), at(6)), Step::Done(_)), "no key");
+    assert!(!matches!(of.next.poll(at(6)), Step::Done(_)), "no key");
 }

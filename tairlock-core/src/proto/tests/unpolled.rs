@@ -1,88 +1,89 @@
-//! Waiters whose futures are kept and not polled: a lock that is handed over to them is passed on.
+//! Callers whose futures are kept and not polled: they cost the others a moment, and never hold the lock beside them.
 
 use super::{
-    server_queue::{channel, release, waiter},
+    server_queue::{Enqueued, HOUR, channel, client, facts},
     *,
 };
-use crate::{client::invalidations::Invalidations, op::Op};
 
-/// A waiter in the server's queue, whose client received its lock at `at(100)`, and has not polled the machine since.
-fn unpolled() -> (Store, Arc<WaitQueue>, Ticket, Acquire, Invalidations<()>) {
-    let (queue, options) = (Arc::new(WaitQueue::default()), request(30_000, 60_000));
-    let invalidations = Invalidations::<()>::new(Arc::clone(&queue)).with_hand_over_checks();
-    invalidations.on_invalidation(0, Invalidation::Subscribed, at(0));
-    let mut store = Store::new();
-    store.subscribe(channel());
-    let ttl = Ttl::new(ms(60_000)).unwrap();
-    store.apply(&Op::Acquire { key: key(), token: token("holder"), ttl }, at(0)).unwrap();
-    let ticket = queue.join(&key());
-    let mut machine = waiter(&options, at(0)).with_ticket(Some(ticket.view()));
-    assert!(run(&mut machine, at(0), |op| store.apply(op, at(0))).is_err());
-    assert_eq!(release(&mut store, "holder", at(100)), Response::HandedOver);
-    for (_, message) in store.take_messages() {
-        invalidations.on_invalidation(0, Invalidation::Message(&message), at(100));
+/// Runs a lease manager of the client from `now` to `end`, and returns the time of its first request.
+fn work(
+    keys: &Arc<Keys>,
+    store: &mut Store,
+    mut now: Timestamp,
+    end: Timestamp,
+) -> Option<Timestamp> {
+    let mut manager = LeaseManager::<()>::new(LIMIT).with_keys(Arc::clone(keys));
+    let mut first = None;
+    while now <= end {
+        let until = run(&mut manager, now, |op| {
+            first.get_or_insert(now);
+            store.apply(op, now)
+        });
+        now = until.unwrap_err();
     }
-    assert!(invalidations.starts_watch() && !invalidations.starts_watch());
-    (store, queue, ticket, machine, invalidations)
+    first
 }
 
 #[test]
-fn lock_is_declined_if_its_waiter_is_not_polled() {
-    let (mut store, _queue, _ticket, mut machine, invalidations) = unpolled();
-    assert!(invalidations.check_hand_overs() && invalidations.take_declined().is_empty());
-    assert!(!invalidations.check_hand_overs());
-    let declined = invalidations.take_declined();
-    assert!(matches!(declined[..], [Op::Decline { .. }]), "{declined:?}");
+fn offer_to_an_unpolled_waiter_lapses() {
+    let mut of = Enqueued::new(&request(HOUR, 60_000));
+    of.leave("holder", at(100));
+    assert_eq!((of.holder(at(349)), of.holder(at(350))), (Some(token("me")), None));
+}
 
-    // The machine is polled again before the server receives that: it takes the lock with another token.
-    let out = run(&mut machine, at(2_000), |op| {
-        let response = store.apply(op, at(2_000));
-        if response == Ok(Response::AlreadyHeld) {
-            assert_eq!(store.apply(&declined[0], at(2_000)), Ok(Response::Released));
-        }
-        response
+#[test]
+fn grant_that_nobody_takes_is_released_and_grants_nothing_later() {
+    let (keys, mut store) = (client(Some(channel())), Store::new());
+    let mut machine = caller(&keys, &request(HOUR, 60_000), "me", at(0));
+    let Step::Send { id, op, .. } = machine.poll(at(0)) else { panic!("an attempt") };
+    let reply = store.apply(&op, at(0));
+    assert_eq!(work(&keys, &mut store, at(0), at(1_500)), Some(at(1_250)));
+    let other = Op::Acquire { key: key(), token: token("other"), ttl: Ttl::DEFAULT };
+    assert_eq!(store.apply(&other, at(1_500)), Ok(Response::Granted));
+
+    // The future is polled again, and finds the reply from before that release.
+    machine.handle(Event::Reply(id, reply), at(2_000));
+    let until = run(&mut machine, at(2_000), |op| {
+        assert!(!matches!(op, Op::Enter(entry) if entry.token == token("me")));
+        store.apply(op, at(2_000))
     });
-    let Ok(AcquireOutcome::Granted(facts)) = out else { panic!("{out:?}") };
-    assert_ne!(facts.token, token("me"));
+    assert!(until.is_err(), "{until:?}");
 }
 
 #[test]
-fn lock_that_was_taken_is_not_declined() {
-    let (_, _queue, ticket, mut machine, invalidations) = unpolled();
-    assert!(invalidations.check_hand_overs());
-    machine.handle(ticket.take_event().expect("a hand-over").into(), at(250));
-    let out = run(&mut machine, at(250), |op| panic!("{op:?}"));
-    assert!(matches!(out, Ok(AcquireOutcome::Granted(_))), "{out:?}");
-    assert!(!invalidations.check_hand_overs() && invalidations.take_declined().is_empty());
+fn waiter_that_is_polled_keeps_its_token() {
+    let mut of = Enqueued::new(&request(HOUR, 60_000));
+    for second in 0..5 {
+        let (from, end) = (at(second * 1_000), at(second * 1_000 + 999));
+        assert!(of.run(from, end).is_none());
+        assert_eq!(work(&of.keys, &mut of.store, from, end), None);
+    }
+    of.leave("holder", at(5_000));
+    assert_eq!(facts(of.poll(at(5_000))).token, token("me"));
+    assert_eq!(work(&of.keys, &mut of.store, at(5_000), at(9_000)), None);
 }
 
-/// The reply to a refresh says that the lock is held, and the message of the hand-over arrives as well.
 #[test]
-fn lock_that_a_refresh_found_is_not_declined() {
-    let (mut store, _queue, _ticket, mut machine, invalidations) = unpolled();
-    let out = run(&mut machine, at(1_500), |op| store.apply(op, at(1_500)));
-    assert!(matches!(out, Ok(AcquireOutcome::Granted(_))), "{out:?}");
-    while invalidations.check_hand_overs() {}
-    assert!(invalidations.take_declined().is_empty());
+fn waiter_that_comes_back_has_its_place_and_another_token() {
+    let mut of = Enqueued::new(&request(HOUR, 60_000));
+    assert_eq!(work(&of.keys, &mut of.store, at(0), at(1_000)), Some(at(255)));
+    assert_eq!(of.apply(&Op::CountWaiters(key()), at(1_000)), Response::Waiters(0));
+    assert!(of.poll(at(1_000)).is_err());
+    let [(_, Op::Enter(entry))] = &of.sent[..] else { panic!("{:?}", of.sent) };
+    assert!(
+        entry.token != token("me") && matches!(entry.mode, crate::op::EnterMode::Join(Some(_)))
+    );
 }
 
-/// The first waiter asks for the TTL after an invalidation. Nobody polls it when the reply arrives.
+/// The first caller has sent a request. Nobody polls it when the reply arrives.
 #[test]
-fn waiter_behind_an_unpolled_query_acts_after_its_timeout() {
-    let queue = Arc::new(WaitQueue::default());
-    let (first, second) = (queue.join(&key()), queue.join(&key()));
-    let options = request(10_000, 60_000);
-    let mut head = acquire(&options, at(0)).with_ticket(Some(first.view()));
-    let mut next = acquire(&options, at(0)).with_ticket(Some(second.view()));
-    let Step::Send { id, .. } = head.poll(at(0)) else { panic!("it asks for the lock") };
-    head.handle(Event::Reply(id, Ok(Response::Busy)), at(0));
-    assert!(matches!(head.poll(at(0)), Step::Send { op: Op::QueryTtl { .. }, .. }));
-    assert!(matches!(head.poll(at(0)), Step::Wait(_)));
-
+fn caller_behind_an_unpolled_one_asks_after_its_timeout() {
+    let (keys, options) = (Arc::default(), request(10_000, 60_000));
+    let [mut head, mut next] = ["head", "next"].map(|name| caller(&keys, &options, name, at(0)));
+    assert!(matches!(head.poll(at(0)), Step::Send { .. }));
     let mut now = at(0);
-    while !second.is_head() {
-        let Step::Wait(until) = next.poll(now) else { panic!("the other one is ahead") };
+    while let Step::Wait(until) = next.poll(now) {
         now = until;
     }
-    assert!(now <= at(0) + LIMIT + ms(500) * 2, "{:?}", now.since(at(0)));
+    assert_eq!(now, at(0) + LIMIT + crate::keys::GRACE);
 }

@@ -1,18 +1,14 @@
 //! The wait for a busy lock: its start, its last attempt, and what it tells the caller and the waiters behind.
 
 use super::{
-    server_queue::{channel, waiter},
+    server_queue::{channel, client, queued, waiter},
     *,
 };
-use crate::{
-    Error,
-    keys::{LeaseTerms, QueuePlace},
-    token::permits::Permits,
-};
+use crate::{Error, token::permits::Permits};
 
 /// Returns a machine that found the lock busy at `at(0)`, and whose query found the TTL `left`.
-fn listening(options: &LockOptions, ticket: Option<&Ticket>, left: Option<Duration>) -> Acquire {
-    let mut machine = acquire(options, at(0)).with_ticket(ticket.map(Ticket::view));
+fn listening(keys: &Arc<Keys>, options: &LockOptions, left: Option<Duration>) -> Acquire {
+    let mut machine = caller(keys, options, "me", at(0));
     for reply in [Response::Busy, Response::Ttl(left)] {
         let Step::Send { id, .. } = machine.poll(at(0)) else { panic!("a request") };
         machine.handle(Event::Reply(id, Ok(reply)), at(0));
@@ -30,7 +26,8 @@ fn polling(interval: Duration, wait: u64) -> LockOptions {
 
 #[test]
 fn poller_only_asks_after_its_pauses_and_at_the_deadline() {
-    let (mut machine, mut now) = (waiter(&polling(ms(100), 60_000), at(0)), at(0));
+    let keys = client(Some(channel()));
+    let (mut machine, mut now) = (caller(&keys, &polling(ms(100), 60_000), "me", at(0)), at(0));
     let mut attempts = Vec::new();
     let outcome = loop {
         match machine.poll(now) {
@@ -38,7 +35,7 @@ fn poller_only_asks_after_its_pauses_and_at_the_deadline() {
                 assert!(matches!(op, Op::Acquire { .. }), "{op:?}");
                 attempts.push(now);
                 machine.handle(Event::Reply(id, Ok(Response::Busy)), now);
-                machine.handle(Event::KeyChanged, now);
+                keys.on_all_changed();
             }
             Step::Wait(until) => now = until,
             Step::Done(outcome) => break outcome,
@@ -53,19 +50,14 @@ fn poller_only_asks_after_its_pauses_and_at_the_deadline() {
 
 #[test]
 fn pollers_neither_wait_for_local_callers_nor_delay_them() {
-    let queue = Arc::<WaitQueue>::default();
+    let keys = Arc::default();
     let (poller, plain) = (polling(ms(5_000), 60_000), request(30_000, 60_000));
-    let mut tickets = Vec::new();
+    let mut machines = Vec::new();
     for (options, asks) in [(&poller, true), (&plain, true), (&poller, true), (&plain, false)] {
-        let ticket = queue.join_lock(options).unwrap();
-        let mut machine = acquire(options, at(0)).with_ticket(Some(ticket.view()));
-        assert_eq!(matches!(machine.poll(at(0)), Step::Send { .. }), asks, "{}", tickets.len());
-        tickets.push(ticket);
+        let mut machine = caller(&keys, options, "me", at(0));
+        assert_eq!(matches!(machine.poll(at(0)), Step::Send { .. }), asks, "{}", machines.len());
+        machines.push(machine);
     }
-    // The last caller stands behind the second one, and would not learn of a lease.
-    let terms = LeaseTerms { ttl: plain.ttl, confirm: None };
-    let place = QueuePlace { token: token("poller"), lease_start: at(0) };
-    assert!(!tickets[2].view().transfer_place(terms, place));
 }
 
 #[test]
@@ -74,55 +66,48 @@ fn endless_poll_interval_ends_with_the_wait() {
     assert_eq!(run(&mut machine, at(0), |_| Ok(Response::Busy)).err(), Some(at(500)));
 }
 
+/// Returns the pause before a client's next attempt, after a hold of `held` milliseconds.
+fn gap_after(keys: &Arc<Keys>, options: &LockOptions, held: u64) -> Duration {
+    let mut holder = caller(keys, options, "holder", at(0));
+    run(&mut holder, at(0), |_| Ok(Response::Granted)).unwrap();
+    holder.take_ticket().end_hold(None, at(held));
+    let mut next = caller(keys, options, "next", at(held));
+    let until = run(&mut next, at(held), |_| Ok(Response::Granted));
+    until.err().map_or(Duration::ZERO, |until| until.since(at(held)))
+}
+
 #[test]
-fn streak_pauses_only_for_waiters_outside_a_queue() {
+fn loop_leaves_gaps_only_where_nobody_can_queue() {
     let plain = request(30_000, 60_000);
-    let poller = polling(ms(100), 60_000);
-    let reader = plain.clone().with_permits(Permits::READ);
-    for (options, channel, support, is_subscribed, pauses) in [
-        (&plain, None, QueueSupport::Full, false, true),
-        (&plain, Some(channel()), QueueSupport::Full, false, true),
-        (&plain, Some(channel()), QueueSupport::Full, true, false),
-        (&plain, Some(channel()), QueueSupport::Full, false, false),
-        (&reader, None, QueueSupport::None, false, false),
-        (&poller, None, QueueSupport::None, false, false),
-    ] {
-        let (queue, tracker) = (Arc::<WaitQueue>::default(), Arc::<ContentionTracker>::default());
-        queue.set_support(support);
-        queue.set_subscribed(is_subscribed);
-        let waits_until = |now| {
-            let ticket = queue.join(&key());
-            let mut machine = acquire(options, now)
-                .with_contention(Arc::clone(&tracker))
-                .with_ticket(Some(ticket.view()))
-                .with_server_queue(channel.clone());
-            run(&mut machine, now, |_| Ok(Response::Granted)).err()
-        };
-        assert_eq!(waits_until(at(0)), None);
-        tracker.record_release(&key(), at(20));
-        assert_eq!(waits_until(at(20)), pauses.then(|| at(21)), "{support:?} {is_subscribed}");
+    assert_eq!(gap_after(&Arc::default(), &plain, 11), Duration::ZERO);
+    assert!((ms(2)..ms(4)).contains(&gap_after(&Arc::default(), &plain, 12)));
+    assert_eq!(gap_after(&Arc::default(), &plain, 2_000), ms(150), "longer than a poller's pause");
+    assert_eq!(gap_after(&client(None), &plain, 2_000), Duration::ZERO);
+    for options in [plain.with_permits(Permits::READ), polling(ms(100), 60_000)] {
+        assert_eq!(gap_after(&Arc::default(), &options, 2_000), Duration::ZERO);
     }
 }
 
 #[test]
-fn invalidation_is_followed_by_a_query() {
-    let mut machine = listening(&request(30_000, 60_000), None, Some(ms(500)));
+fn poller_that_watches_the_key_sleeps_until_it_changes() {
+    let keys = Arc::default();
+    let mut machine = listening(&keys, &request(30_000, 60_000), Some(ms(500)));
     assert!(matches!(machine.poll(at(0)), Step::Wait(until) if until == at(502)));
-    let step = machine.advance(Some(Event::KeyChanged), at(1));
-    assert!(matches!(step, Step::Send { op: Op::QueryTtl { .. }, .. }), "{step:?}");
+    keys.on_changed(&key());
+    assert!(matches!(machine.poll(at(1)), Step::Send { op: Op::Acquire { .. }, .. }));
 }
 
 #[test]
 fn lock_with_permits_is_polled_whatever_its_ttl() {
-    let reader = request(30_000, 60_000).with_permits(Permits::READ);
-    let step = listening(&reader, None, Some(ms(500))).poll(at(8));
-    assert!(matches!(step, Step::Send { op: Op::Acquire { .. }, .. }), "{step:?}");
+    let mut machine = acquire(&request(30_000, 60_000).with_permits(Permits::READ), at(0));
+    let Step::Send { id, .. } = machine.poll(at(0)) else { panic!("an attempt") };
+    let step = machine.advance(Some(Event::Reply(id, Ok(Response::Busy))), at(0));
+    assert!(matches!(step, Step::Wait(until) if until <= at(8)), "{step:?}");
 }
 
 #[test]
-fn invalidation_at_the_deadline_gets_an_attempt() {
-    let mut machine = listening(&request(30_000, 500), None, None);
-    let step = machine.advance(Some(Event::KeyChanged), at(500));
+fn last_attempt_is_made_at_the_deadline() {
+    let step = listening(&Arc::default(), &request(30_000, 500), None).poll(at(500));
     assert!(matches!(step, Step::Send { op: Op::Acquire { .. }, .. }), "{step:?}");
 }
 
@@ -131,13 +116,13 @@ fn timeout_tells_whether_the_key_never_expires() {
     let options = request(30_000, 500);
     for holder_ttl in [None, Some(ms(10_000))] {
         let answer = |op: &Op| match op {
-            Op::Enter(_) => Ok(Response::Queued { position: 5, holder_ttl }),
+            Op::Enter(_) => Ok(queued(5, holder_ttl)),
             Op::Leave { .. } => Ok(Response::HeldByOther),
             _ => Ok(Response::Busy),
         };
-        let mut queued = waiter(&options, at(0));
-        run(&mut queued, at(0), answer).unwrap_err();
-        for mut machine in [queued, listening(&options, None, holder_ttl)] {
+        let mut in_queue = waiter(&options, at(0));
+        run(&mut in_queue, at(0), answer).unwrap_err();
+        for mut machine in [in_queue, listening(&Arc::default(), &options, holder_ttl)] {
             let out = run(&mut machine, at(500), answer);
             let Ok(AcquireOutcome::TimedOut { never_expires, .. }) = out else { panic!("{out:?}") };
             assert_eq!(never_expires, holder_ttl.is_none());
@@ -157,44 +142,10 @@ fn reply_to_another_request_changes_nothing() {
     }
 }
 
-#[test]
-fn grant_hands_over_for_a_second_after_contention() {
-    let tracker = Arc::<ContentionTracker>::default();
-    let new = |now| acquire(&request(30_000, 60_000), now).with_contention(Arc::clone(&tracker));
-    let grant = |mut machine: Acquire, now| {
-        let out = run(&mut machine, now, |_| Ok(Response::Granted));
-        let Ok(AcquireOutcome::Granted(facts)) = out else { panic!("{out:?}") };
-        (machine.has_waited(), facts.hands_over)
-    };
-    let mut first = new(at(0));
-    run(&mut first, at(0), |_| Ok(Response::Busy)).unwrap_err();
-    assert_eq!(grant(new(at(999)), at(999)), (false, true));
-    assert_eq!(grant(new(at(1_000)), at(1_000)), (false, false));
-    assert_eq!(grant(first, at(5_000)), (true, true), "a caller that has waited always does");
-}
-
-#[test]
-fn head_is_passed_only_after_it_should_have_acted() {
-    for (is_listening, due) in [(false, 1_000), (true, 502)] {
-        let (queue, options) = (Arc::<WaitQueue>::default(), request(30_000, 60_000));
-        let (first, second) = (queue.join(&key()), queue.join(&key()));
-        let mut head = if is_listening {
-            listening(&options, Some(&first), Some(ms(500)))
-        } else {
-            acquire(&options, at(0)).with_ticket(Some(first.view()))
-        };
-        _ = head.poll(at(0));
-        for (now, is_passed) in [(0, false), (due + 9, false), (due + 10, true)] {
-            _ = second.view().check_heads(ms(10), at(now));
-            assert_eq!(second.is_head(), is_passed, "due at {due}, checked at {now}");
-        }
-    }
-}
-
 /// The members may be busy with the key that the failed attempt has left.
 #[test]
 fn own_key_on_a_quorum_is_not_busy_for_others() {
-    let [(mut first, _a), (mut second, _b)] = two_waiters(&Arc::default(), 500);
+    let [mut first, mut second] = two_waiters(&Arc::default(), 500);
     first.handle(Event::Reply(RequestId(1), Err(no_quorum())), at(1));
     run(&mut first, at(100), |_| Ok(Response::Busy)).unwrap_err();
     let out = run(&mut second, at(500), |op| panic!("{op:?}"));

@@ -18,6 +18,7 @@ type Change = fn(&mut Store, Timestamp);
 struct Client {
     leases: Leases,
     keys: Arc<WatchedKeys>,
+    wake: Arc<event_listener::Event>,
     now: Timestamp,
     sent: Vec<(Timestamp, Op)>,
     /// Whether invalidations are lost without a sign.
@@ -26,11 +27,13 @@ struct Client {
 
 impl Client {
     fn new() -> Self {
-        let (keys, leases) = (Arc::<WatchedKeys>::default(), Leases::new());
+        let wake = Arc::default();
+        let (keys, leases) = (Arc::new(WatchedKeys::new(Arc::clone(&wake))), Leases::new());
         let manager = leases.manager.with_watches(Some(Arc::clone(&keys)));
         Self {
             leases: Leases { manager, ..leases },
             keys,
+            wake,
             now: at(0),
             sent: Vec::new(),
             is_deaf: false,
@@ -359,7 +362,7 @@ fn only_a_change_of_a_watched_key_wakes_the_driver() {
     let wakes = |client: &mut Client| {
         reports.map(|report| {
             client.run(client.now + ms(1_000));
-            let woken = pin!(client.keys.wake().listen());
+            let woken = pin!(client.wake.listen());
             report(&client.keys);
             woken.poll(&mut Context::from_waker(Waker::noop())).is_ready()
         })

@@ -53,7 +53,8 @@ fn k3_pause_during_request_grants_and_leaves_nothing() {
     let mut servers = Servers::new(5);
     let request = LockOptions { wait: Duration::ZERO, ..LockOptions::new(key()) };
     let token = Token::from_bytes("a");
-    let mut sent_ops = proto::Acquire::new(&request, token, TIMEOUT, 7, servers.now);
+    let mut sent_ops =
+        proto::Acquire::new(&std::sync::Arc::default(), &request, token, TIMEOUT, 7, servers.now);
     let Step::Send { id, op, .. } = sent_ops.poll(servers.now) else { panic!("to be asked") };
     let reply = servers.request(&op);
     assert_eq!(reply.as_ref().unwrap(), &Response::Granted);
@@ -91,7 +92,14 @@ fn k6_split_vote_retries_are_desynchronized() {
     let mut again = Vec::new();
     for seed in 0..8 {
         let token = Token::from_bytes(seed.to_string());
-        let mut sent_ops = proto::Acquire::new(&request, token, TIMEOUT, seed, servers.now);
+        let mut sent_ops = proto::Acquire::new(
+            &std::sync::Arc::default(),
+            &request,
+            token,
+            TIMEOUT,
+            seed,
+            servers.now,
+        );
         let Step::Send { id, .. } = sent_ops.poll(servers.now) else { panic!("to be asked") };
         sent_ops.handle(Event::Reply(id, Ok(Response::Busy)), servers.now);
         // A quorum has no listener.

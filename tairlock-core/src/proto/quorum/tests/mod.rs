@@ -151,8 +151,14 @@ fn token_with_unacked_release_is_not_reused() {
     let token = Token::from_bytes("a");
     let error = || BackendError::ambiguous(BackendErrorKind::NoQuorum, "2 of 3 servers failed");
     for reply in [Ok(Response::Partial(Box::new(Response::Busy))), Err(error())] {
-        let mut sent_ops =
-            crate::proto::Acquire::new(&request, token.clone(), TIMEOUT, 7, servers.now);
+        let mut sent_ops = crate::proto::Acquire::new(
+            &std::sync::Arc::default(),
+            &request,
+            token.clone(),
+            TIMEOUT,
+            7,
+            servers.now,
+        );
         let mut now = servers.now;
         let mut tokens = Vec::new();
         let mut replies = vec![Ok(Response::Granted), Ok(Response::Busy), reply];

@@ -14,18 +14,13 @@ use super::{
     server::{Inbox, Push, Server},
     *,
 };
-use crate::{
-    Lease, LeaseState, ReleaseOutcome,
-    client::invalidations::{HAND_OVER_CHECK, Invalidations},
-    sync::Mutex,
-};
+use crate::{Lease, LeaseState, ReleaseOutcome, client::invalidations::Invalidations, sync::Mutex};
 
 pub(super) struct Client {
     server: Arc<Server>,
-    pub(super) queue: Arc<WaitQueue>,
+    pub(super) keys: Arc<Keys>,
     manager: Mutex<LeaseManager<Infallible>>,
     invalidations: Invalidations<()>,
-    contention: Arc<ContentionTracker>,
     inbox: Arc<Inbox>,
     calls: AtomicU64,
     is_stopped: AtomicBool,
@@ -48,20 +43,19 @@ pub(super) enum Polling {
 impl Client {
     /// Creates a client, and starts its lease worker and its listener.
     pub(super) fn start(server: &Arc<Server>) -> Arc<Self> {
-        let queue = Arc::<WaitQueue>::default();
-        queue.set_support(QueueSupport::Full);
-        queue.set_subscribed(true);
-        let invalidations = Invalidations::new(Arc::clone(&queue)).with_hand_over_checks();
+        let keys = Arc::<Keys>::default();
+        keys.set_support(QueueSupport::Full);
+        let invalidations = Invalidations::new(Arc::clone(&keys));
+        keys.set_channel(Some(invalidations.channel().clone()));
         let manager = LeaseManager::new(LIMIT)
-            .with_server_queue(QueueSupport::Full)
+            .with_keys(Arc::clone(&keys))
             .with_watches(Some(Arc::clone(invalidations.watched_keys())));
         let client = Arc::new(Self {
             server: Arc::clone(server),
-            queue,
+            keys,
             manager: Mutex::new(manager),
             inbox: server.subscribe(invalidations.channel().clone()),
             invalidations,
-            contention: Arc::default(),
             calls: AtomicU64::new(0),
             is_stopped: AtomicBool::new(false),
         });
@@ -89,14 +83,14 @@ impl Client {
         let notices = manager.take_notices();
         drop(manager);
         if needs_wakeup {
-            self.invalidations.watched_keys().wake().notify(1);
+            self.keys.wake_worker().notify(1);
         }
         notices.deliver();
         output
     }
 
     fn run_lease_worker(&self) {
-        let wake = self.invalidations.watched_keys().wake();
+        let wake = self.keys.wake_worker();
         let (mut notified, mut event) = (wake.listen(), None);
         loop {
             let mut manager = self.manager.lock().unwrap();
@@ -126,7 +120,6 @@ impl Client {
     }
 
     fn run_listener(&self) {
-        let mut check_at = Timestamp::NEVER;
         while !self.is_stopped.load(Ordering::SeqCst) {
             let arrived = self.inbox.arrived.listen();
             let push = self.inbox.pushes.lock().unwrap().pop_front();
@@ -134,17 +127,7 @@ impl Client {
             match &push {
                 Some(Push::Message(message)) => deliver(Invalidation::Message(message)),
                 Some(Push::Invalidation(key)) => deliver(Invalidation::Key(key.as_bytes())),
-                None => self.server.clock.wait(arrived, check_at),
-            }
-            if self.now() >= check_at {
-                let is_watched = self.invalidations.check_hand_overs();
-                check_at = if is_watched { self.now() + HAND_OVER_CHECK } else { Timestamp::NEVER };
-            }
-            if self.invalidations.starts_watch() {
-                check_at = self.now() + HAND_OVER_CHECK;
-            }
-            for op in self.invalidations.take_declined() {
-                self.server.execute(&op, Some(self.inbox.id)).unwrap();
+                None => self.server.clock.wait(arrived, Timestamp::NEVER),
             }
         }
     }
@@ -153,12 +136,9 @@ impl Client {
     pub(super) fn acquire(&self, options: &LockOptions, mut polling: Polling) -> Option<Guard<'_>> {
         let call = self.calls.fetch_add(1, Ordering::SeqCst);
         let token = token(&format!("{}-{call}", self.inbox.id));
-        let ticket = self.queue.join_lock(options).expect("every caller waits");
-        let mut machine = Acquire::new(options, token, LIMIT, draw(u64::MAX), self.now())
-            .with_contention(Arc::clone(&self.contention))
-            .with_ticket(Some(ticket.view()))
-            .with_server_queue(Some(self.invalidations.channel().clone()));
-        let (mut notified, mut event) = (None, None);
+        let mut machine =
+            Acquire::new(&self.keys, options, token, LIMIT, draw(u64::MAX), self.now());
+        let mut event = None;
         let outcome = loop {
             match machine.advance(event.take(), self.now()) {
                 Step::Done(outcome) => break Some(outcome),
@@ -166,10 +146,7 @@ impl Client {
                     let listener = (channel == Channel::Tracking).then_some(self.inbox.id);
                     event = Some(Event::Reply(id, self.server.execute(&op, listener)));
                 }
-                Step::Wait(until) => {
-                    self.server.clock.wait(notified.unwrap_or_else(|| ticket.listen()), until);
-                    notified = Some(ticket.listen());
-                }
+                Step::Wait(until) => self.server.clock.wait(machine.listen(), until),
             }
             match &mut polling {
                 Polling::CancelledAfter(0) => break None,
@@ -181,19 +158,15 @@ impl Client {
                 }
                 Polling::CancelledAfter(steps) | Polling::Paused { steps, .. } => *steps -= 1,
             }
-            event = event.or_else(|| ticket.take_event().map(Into::into));
         };
-        let (guard, ticket) = match outcome.and_then(|outcome| outcome.into_grant(options).ok()) {
-            Some(grant) => (self.register(grant, ticket), None),
-            None => (None, Some(ticket)),
-        };
+        let grant = outcome.and_then(|outcome| outcome.into_grant(options).ok());
+        let guard = grant.and_then(|grant| self.register(grant, machine.take_ticket()));
         for token in machine.orphaned_tokens() {
             self.server.record(Path::Orphan);
             let (key, expires_at) = (options.key.clone(), self.now() + options.ttl.as_duration());
             let orphan = OrphanedToken { key, token, expires_at, channel: None, resend: false };
             self.with_manager(|manager, now| manager.release_orphan(orphan, now));
         }
-        drop(ticket);
         guard
     }
 
@@ -209,7 +182,7 @@ impl Client {
     }
 
     pub(super) fn close(&self) {
-        self.queue.close();
+        self.keys.close();
         self.with_manager(LeaseManager::close);
     }
 
@@ -254,7 +227,6 @@ impl Guard<'_> {
 
     pub(super) fn release(self) -> ReleaseOutcome {
         let Self { client, lease, handle } = self;
-        client.contention.record_release(lease.key(), client.now());
         let mut release =
             client.with_manager(|manager, now| manager.start_release(&lease, handle, now));
         let reply = run(&mut release, client.now(), |op| client.server.execute(op, None)).unwrap();
@@ -264,7 +236,6 @@ impl Guard<'_> {
     /// Releases the lock in the background, as the drop of a guard does.
     pub(super) fn drop_guard(self) {
         let Self { client, lease, handle } = self;
-        client.contention.record_release(lease.key(), client.now());
         client.with_manager(|manager, now| manager.release_in_background(&lease, handle, now));
     }
 }

@@ -29,8 +29,8 @@ const PROMPT: Duration = Duration::from_millis(400);
 enum Path {
     Renewal,
     Transfer,
-    HandOver,
-    Decline,
+    Claim,
+    Lapse,
     Orphan,
 }
 
@@ -84,7 +84,7 @@ fn play(server: &Arc<Server>, clients: usize, callers: usize, caller: Caller) {
     let is_empty = server.store.lock().unwrap().is_empty(server.clock.now());
     assert!(is_empty, "a key is left");
     for client in clients {
-        assert_eq!(client.queue.len(&key()), 0, "a waiter is left in its client");
+        assert!(client.keys.is_empty(), "a waiter is left in its client");
         assert!(client.with_manager(|manager, _| manager.is_idle()), "a lease is left");
         client.stop();
     }
@@ -196,15 +196,15 @@ fn transfer_to_a_cancelled_caller_is_passed_on() {
 
 #[test]
 fn hand_over_among_clients_serves_every_caller() {
-    check(3, 5, &[Path::HandOver, Path::Transfer], |server, client, _| {
+    check(3, 5, &[Path::Claim, Path::Transfer], |server, client, _| {
         expect_service(server, client);
         expect_service(server, client);
     });
 }
 
 #[test]
-fn hand_over_to_a_cancelled_waiter_is_passed_on() {
-    check(3, 6, &[Path::HandOver, Path::Decline, Path::Orphan], |server, client, number| {
+fn offer_to_a_cancelled_waiter_is_passed_on() {
+    check(3, 6, &[Path::Claim, Path::Orphan], |server, client, number| {
         if number >= 2 {
             give_up(server, client);
         }
@@ -223,8 +223,8 @@ fn pause_at_release(server: &Server, client: &Client, number: usize, hold: u64) 
         }
         2 => {
             server.clock.sleep(ms(1));
-            // The caller comes back when a transfer or a hand-over is withdrawn, or long after that.
-            let time = ms([10, 200, 900][draw(3) as usize]);
+            // The caller comes back when a transfer is withdrawn or an offer lapses, or long after that.
+            let time = ms([10, 250, 900][draw(3) as usize]);
             let polling = Polling::Paused { from, steps: draw(2), time };
             assert!(use_lock(server, client, &shared_lock(), polling), "a waiter was not served");
         }
@@ -237,22 +237,22 @@ fn pause_at_release(server: &Server, client: &Client, number: usize, hold: u64) 
 
 #[test]
 fn transfer_to_an_unpolled_caller_is_withdrawn() {
-    check(2, 4, &[Path::Transfer, Path::HandOver], |server, client, number| {
+    check(2, 4, &[Path::Transfer, Path::Claim], |server, client, number| {
         pause_at_release(server, client, number, 5);
     });
 }
 
 #[test]
-fn hand_over_to_an_unpolled_waiter_is_withdrawn() {
+fn offer_to_an_unpolled_waiter_lapses() {
     // The release meets the waiter's refresh, whose reply may report the grant too.
-    check(3, 4, &[Path::HandOver, Path::Decline], |server, client, number| {
+    check(3, 4, &[Path::Claim, Path::Lapse], |server, client, number| {
         pause_at_release(server, client, number, TTL / 3);
     });
 }
 
 #[test]
 fn close_beside_callers_passes_the_lock_on() {
-    check(2, 6, &[Path::HandOver, Path::Orphan], |server, client, number| match number {
+    check(2, 6, &[Path::Claim, Path::Orphan], |server, client, number| match number {
         0 => {
             server.clock.sleep(ms(5 * draw(2)));
             client.close();

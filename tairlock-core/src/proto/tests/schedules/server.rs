@@ -78,9 +78,9 @@ impl Server {
         }
         drop(inboxes);
         match (op, &reply) {
-            (Op::Decline { .. }, _) => self.record(Path::Decline),
+            (_, Ok(Response::NotQueued)) => self.record(Path::Lapse),
             (Op::RenewBatch(_), _) => self.record(Path::Renewal),
-            (_, Ok(Response::HandedOver)) => self.record(Path::HandOver),
+            (Op::Enter(_), Ok(Response::AlreadyHeld)) => self.record(Path::Claim),
             _ => {}
         }
         reply
