@@ -17,6 +17,7 @@ pub mod driver;
 pub mod election;
 pub mod error;
 pub mod key;
+pub mod keys;
 pub mod lease;
 pub mod macro_support;
 pub mod memory;
@@ -35,7 +36,6 @@ pub mod testing;
 pub mod time;
 pub mod token;
 pub mod value;
-pub mod wait_queue;
 
 pub use error::{
     Error, Operation,

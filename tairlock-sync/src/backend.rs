@@ -4,10 +4,10 @@ use std::{fmt::Debug, sync::Arc, time::Duration};
 
 use tairlock_core::{
     driver::backend::{self, Backend, ConnectionRole},
+    keys::QueueSupport,
     op::{Op, PubSubChannel, Response},
     proto::{Address, OnInvalidation},
     time::Clock,
-    wait_queue::QueueSupport,
 };
 
 use crate::{BackendError, Key, io::block_on};

@@ -4,6 +4,8 @@
 
 #[path = "sim/quorum.rs"]
 mod quorum;
+#[path = "sim/waiting.rs"]
+mod waiting;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -18,13 +20,17 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 /// Runs so many seeds from `first` on, on every core.
+#[expect(
+    clippy::print_stdout,
+    reason = "a test shows the trace of its first failure, and this list of all"
+)]
 fn run_all(first: u64, seeds: u64) -> (Stats, Vec<Failure>) {
     let next = AtomicU64::new(first);
     let work = || {
         let (mut stats, mut failures) = (Stats::default(), Vec::new());
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= first + seeds || failures.len() > 2 {
+            if seed >= first + seeds || failures.len() > 50 {
                 return (stats, failures);
             }
             match run(seed, None) {
@@ -43,6 +49,9 @@ fn run_all(first: u64, seeds: u64) -> (Stats, Vec<Failure>) {
             all.1.extend(failures);
         }
         all.1.sort_by_key(|failure| failure.seed);
+        for Failure { seed, profile, guarantee, .. } in &all.1 {
+            println!("seed {seed} ({profile:?}) fails: {guarantee}");
+        }
         all
     })
 }
@@ -77,10 +86,9 @@ fn every_guarantee_holds_in_every_seed() {
         stats.pushes,
         stats.watch_reads,
         stats.messages,
-        stats.handovers,
+        stats.offers,
         stats.transfers,
-        stats.places,
-        stats.declined,
+        stats.failovers,
     ];
     assert!(once_each.iter().all(|&n| n * 100 >= seeds), "much never happened: {stats:?}");
 }
@@ -100,7 +108,7 @@ fn check(scenario: Scenario, events: impl Fn(&Stats) -> Vec<u64>) {
 #[test]
 fn every_guarantee_holds_for_permits() {
     for scenario in [Scenario::ReadWrite, Scenario::Semaphore] {
-        check(scenario, |of| vec![of.grants, of.renewals, of.handovers, of.losses, of.retained]);
+        check(scenario, |of| vec![of.grants, of.renewals, of.offers, of.losses, of.retained]);
     }
 }
 
@@ -108,7 +116,7 @@ fn every_guarantee_holds_for_permits() {
 #[test]
 fn every_guarantee_holds_for_elections() {
     check(Scenario::Election, |of| {
-        vec![of.grants, of.renewals, of.handovers, of.losses, of.fences, of.observations]
+        vec![of.grants, of.renewals, of.offers, of.losses, of.fences, of.observations]
     });
 }
 
@@ -116,7 +124,7 @@ fn every_guarantee_holds_for_elections() {
 #[test]
 fn every_guarantee_holds_for_detached_leases() {
     check(Scenario::Detached, |of| {
-        vec![of.grants, of.renewals, of.handovers, of.losses, of.detached, of.resumed]
+        vec![of.grants, of.renewals, of.offers, of.losses, of.detached, of.resumed]
     });
 }
 
@@ -203,23 +211,42 @@ fn finds_connection_that_depends_on_a_caller() {
 }
 
 #[test]
-fn finds_handed_over_lease_measured_from_message() {
-    finds(Mutation::LeaseFromMessage, &["I7 accounting", "I2 exclusion"]);
-}
-
-#[test]
 fn finds_transferred_lease_measured_from_transfer() {
     finds(Mutation::LeaseFromTransfer, &["I7 accounting", "I2 exclusion"]);
 }
 
 #[test]
-fn finds_message_used_twice() {
-    // The second use also gives the waiter the fence of the first.
-    finds(Mutation::MessageUsedTwice, &["I2 exclusion", "I7 accounting", "fences increase"]);
+fn finds_offer_taken_for_a_lease() {
+    finds(Mutation::OfferTakenForLease, &["I2 exclusion"]);
 }
 
 #[test]
-fn finds_handover_to_dead_waiter() {
+fn finds_claim_that_no_replica_has_confirmed() {
+    finds(Mutation::ClaimNotConfirmed, &["I2 exclusion"]);
+}
+
+#[test]
+fn finds_holder_that_stays_queued() {
+    finds(Mutation::HolderStaysQueued, &["I2 exclusion"]);
+}
+
+#[test]
+fn finds_late_claim_that_shortens_a_lease() {
+    finds(Mutation::LateClaimShortens, &["a claim shortens no lease"]);
+}
+
+#[test]
+fn finds_token_used_after_its_release() {
+    finds(Mutation::TokenUsedAgain, &["I6 silence"]);
+}
+
+#[test]
+fn finds_offer_ended_by_another_than_its_waiter() {
+    finds(Mutation::OfferDeclined, &["I2 exclusion"]);
+}
+
+#[test]
+fn finds_offer_to_dead_waiter() {
     finds(Mutation::DeadWaitersStay, &["dead waiters are skipped"]);
 }
 

@@ -7,10 +7,10 @@ use crate::{
     BackendError, BackendErrorKind, Confirm, Key,
     dialect::{Batch, Reply},
     doctor::Examination,
+    keys::QueueSupport,
     op::{Op, PubSubChannel, Response},
     proto::{Address, OnInvalidation},
     time,
-    wait_queue::QueueSupport,
 };
 
 /// The purpose of a connection.

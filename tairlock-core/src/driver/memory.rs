@@ -9,10 +9,10 @@ use super::{
 use crate::{
     BackendError, Confirm,
     doctor::Examination,
+    keys::QueueSupport,
     memory::{ChannelSubscription, SharedStore, Subscription},
     op::{Op, PubSubChannel, Response},
     proto::{Invalidation, OnInvalidation},
-    wait_queue::QueueSupport,
 };
 
 /// A [`SharedStore`], which is always reachable and responds at once.

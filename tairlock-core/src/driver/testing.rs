@@ -15,11 +15,11 @@ use super::{
 use crate::{
     BackendError, Confirm,
     doctor::Examination,
+    keys::QueueSupport,
     op::{Op, PubSubChannel, Response},
     proto::OnInvalidation,
     testing::{Delivery, TestServer},
     time::virtual_clock::VirtualClock,
-    wait_queue::QueueSupport,
 };
 
 /// Returns the backend for `machine`.

@@ -47,16 +47,17 @@ impl Default for Timeouts {
     }
 }
 
-/// The mechanism by which a waiter learns that a lock is free, and a holder that its key was deleted or overwritten.
+/// The mechanism by which a waiter learns of its turn, and a holder that its key was deleted or overwritten.
 /// Defaults to [`WaitMode::Push`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WaitMode {
-    /// The server pushes an invalidation, if it supports that and the user may use it. Otherwise as
+    /// The server notifies the client, if it tracks keys and the user may use that. Otherwise as
     /// [`WaitMode::Poll`].
     #[default]
     Push,
-    /// The waiter polls the lock, at random intervals of 1 to 100 ms. The holder finds out at its next renewal.
+    /// The waiter keeps its place in the server's queue, and polls with pauses of 1 to 100 ms. The holder finds out at its next
+    /// renewal.
     Poll,
 }
 
@@ -119,6 +120,8 @@ pub struct LockOptions {
     pub confirm: Option<Confirm>,
     /// The permits to acquire, of a lock with several holders; `None` for a plain lock.
     pub permits: Option<Permits>,
+    /// Whether the caller accepts the number of permits that a semaphore in use has.
+    pub adopts_permits: bool,
 }
 
 /// The shortest and the longest time that a lock is held.
@@ -148,6 +151,7 @@ impl LockOptions {
             reentrant: false,
             name: None,
             permits: None,
+            adopts_permits: false,
             label: None,
         }
     }

@@ -9,8 +9,8 @@ use tairlock_core::{
         ClientCore, Io,
         backend::{Backend, ConnectionRole},
     },
+    keys::QueueSupport,
     options::WaitMode,
-    wait_queue::QueueSupport,
 };
 
 use crate::{
@@ -38,20 +38,11 @@ impl Inner {
         let [commands, background] = [ConnectionRole::Commands, ConnectionRole::Background]
             .map(|role| Connection::new(&backend, role, &clock));
         let (confirm_connection, can_confirm) = (Some(Arc::clone(&background)), true);
-        let tracking = Some(Arc::clone(&background));
-        state.queue.set_support(commands.queue_support());
-        let listener = tracking.filter(|_| wait_mode == WaitMode::Push).map(|tracking| {
-            let (queue, timeout) = (Arc::clone(&state.queue), state.timeouts.response);
-            Listener::new(tracking, queue, timeout, clock.clone())
-        });
-        let lease_worker = LeaseWorker::new(
-            background,
-            confirm_connection,
-            listener.clone(),
-            state.timeouts.response,
-            state.fence_retention,
-            clock,
-        );
+        state.keys.set_support(commands.queue_support());
+        let listener = (wait_mode == WaitMode::Push)
+            .then(|| Listener::new(background.clone(), Arc::clone(&state.keys), clock.clone()));
+        let lease_worker =
+            LeaseWorker::new(background, confirm_connection, listener.clone(), &state);
         let core = Arc::new(ClientCore { io, backend, state });
         Self { commands, lease_worker, listener, core, can_confirm }
     }

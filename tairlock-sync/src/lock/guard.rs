@@ -3,13 +3,13 @@
 use std::{cell::Cell, sync::Arc, time::Duration};
 
 use tairlock_core::{
+    keys::Ticket,
     lease::outcome::shared_outcome,
     macro_support::reentrancy::HeldLease,
     op::Op,
     options::LockOptions,
     proto::{DropStreak, Grant, LeaseHandle, Release, ReleaseBatch, ReleaseReply, StateMachine},
     telemetry::LeaseTelemetry,
-    wait_queue::Ticket,
 };
 
 use crate::{
@@ -304,7 +304,6 @@ impl LockGuard {
 
     fn start_release(&self) -> Release {
         let now = self.client.state.clock.now();
-        self.client.state.contention.record_release(self.lease.key(), now);
         self.client
             .lease_worker
             .with_manager(|manager| manager.start_release(&self.lease, self.handle, now))

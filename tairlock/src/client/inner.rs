@@ -6,8 +6,8 @@ use tairlock_core::{
     client::{config::ClientOptions, state::ClientState},
     doctor::Examination,
     driver::ClientCore,
+    keys::QueueSupport,
     options::WaitMode,
-    wait_queue::QueueSupport,
 };
 
 use crate::{
@@ -28,18 +28,10 @@ impl Inner {
     pub(super) fn new(backend: Arc<dyn Backend>, options: ClientOptions) -> Self {
         let (wait_mode, seed, clock) = (options.wait_mode, options.seed(), options.clock.clone());
         let state = ClientState::new(options, seed);
-        state.queue.set_support(backend.queue_support());
-        let listener = (wait_mode == WaitMode::Push).then(|| {
-            let (queue, timeout) = (Arc::clone(&state.queue), state.timeouts.response);
-            Listener::new(Arc::clone(&backend), queue, timeout, clock.clone())
-        });
-        let lease_worker = LeaseWorker::new(
-            Arc::clone(&backend),
-            listener.clone(),
-            state.timeouts.response,
-            state.fence_retention,
-            clock,
-        );
+        state.keys.set_support(backend.queue_support());
+        let listener = (wait_mode == WaitMode::Push)
+            .then(|| Listener::new(Arc::clone(&backend), Arc::clone(&state.keys), clock.clone()));
+        let lease_worker = LeaseWorker::new(Arc::clone(&backend), listener.clone(), &state);
         let core = Arc::new(ClientCore { io: Arc::new(AsyncIo), backend, state });
         Self { lease_worker, listener, core }
     }

@@ -12,11 +12,11 @@ use std::{
 use tairlock::{BackendError, BackendErrorKind, Key, Lease, LossReason, Token};
 use tairlock_core::{
     client::invalidations::Invalidations,
-    op::{QueueEntry, QueueMessage, Response, WaiterId},
+    keys::{Keys, QueueSupport},
+    op::Response,
     options::LockOptions,
-    proto::{Acquire, ContentionTracker, LeaseHandle, LeaseManager},
+    proto::{Acquire, LeaseHandle, LeaseManager},
     time::Timestamp,
-    wait_queue::{QueueSupport, Ticket, WaitQueue},
 };
 
 use super::{
@@ -30,6 +30,9 @@ use super::{
 
 /// The number of a connection. Messages on one connection arrive in the order of sending.
 pub(super) type ConnectionId = usize;
+
+/// The number by which a waker names the lease worker instead of a task.
+pub(super) const WORKER: usize = usize::MAX;
 
 /// The driver that the client imitates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,15 +56,12 @@ pub(super) struct Client {
     pub(super) driver_kind: DriverKind,
     pub(super) clock: Clock,
     pub(super) limit: Duration,
-    pub(super) queue: Arc<WaitQueue>,
+    pub(super) keys: Arc<Keys>,
     /// The last reply to a waiter of each key, which its other waiters share.
     pub(super) last_replies: HashMap<Key, LastReply>,
-    pub(super) contention: Arc<ContentionTracker>,
     pub(super) wait_mode: WaitMode,
     /// The state of its listener.
     pub(super) invalidations: Invalidations<ConnectionId>,
-    /// The last hand-over, which a mutation uses again.
-    pub(super) used_message: Option<QueueMessage>,
     /// The epoch and the connection of the last listener.
     pub(super) last_listener: Option<(u64, ConnectionId)>,
     pub(super) lease_worker: LeaseWorker,
@@ -101,6 +101,9 @@ pub(super) struct LeaseWorker {
     pub(super) busy: bool,
     /// The number of the current alarm; earlier alarms are ignored.
     pub(super) alarm: u64,
+    /// Callers and the listener wake the driver by it.
+    wakeup: Option<Notification>,
+    waker: Waker,
 }
 
 pub(super) struct Task {
@@ -127,8 +130,8 @@ pub(super) struct AcquireCall {
     pub(super) machine: Acquire,
     pub(super) request: LockOptions,
     pub(super) token: Token,
-    pub(super) ticket: Option<Ticket>,
-    pub(super) queue_event: QueueNotification,
+    /// `None` until the machine waits for the first time.
+    pub(super) news: Option<Notification>,
     /// The last connection that carried the acquire, and whether there were several.
     pub(super) channel: Option<ConnectionId>,
     pub(super) used_several: bool,
@@ -139,29 +142,21 @@ pub(super) struct AcquireCall {
     /// The time for which it is then kept before it is dropped.
     pub(super) kept_for: Duration,
     pub(super) last: LastReply,
-    /// Its ID in the server's queue, and whether a message has handed the lock over to it.
-    pub(super) waiter: Option<WaiterId>,
-    pub(super) is_handed_over: bool,
+    /// Whether a request got no reply, and whether the token was given up after that. The request may still store it, so a later
+    /// "busy" proves no other holder.
+    pub(super) has_lost_reply: bool,
+    pub(super) may_block_itself: bool,
     /// Whether its last request gives up the token. An error then says nothing about the lock.
     pub(super) is_leaving: bool,
     /// Whether its last request enters the server's queue.
     pub(super) is_entering: bool,
 }
 
-impl LeaseWorker {
-    pub(super) const fn new(machine: LeaseManager<ConnectionId>) -> Self {
-        Self { machine, runs: false, busy: false, alarm: 0 }
-    }
-}
-
 impl AcquireCall {
-    /// Records a request to enter the server's queue.
-    pub(super) fn enters(&mut self, entry: &QueueEntry) {
-        self.waiter = Some(WaiterId::new(&entry.token));
-        if entry.is_refresh && self.last == LastReply::Nothing {
-            // Another task has left its place in the queue, and the lock was busy then.
-            self.last = LastReply::Busy;
-        }
+    /// Returns whether it stands in its client's line.
+    pub(super) fn is_in_line(&self) -> bool {
+        let LockOptions { permits, poll_interval, wait, .. } = self.request;
+        permits.is_none() && poll_interval.is_none() && !wait.is_zero()
     }
 
     /// Returns what `reply` says about the lock; `None` if it says nothing.
@@ -174,6 +169,7 @@ impl AcquireCall {
             Ok(Response::Granted | Response::AlreadyHeld | Response::GrantedFenced { .. }) => {
                 Some(LastReply::Grant)
             }
+            Ok(Response::NotReplicated { .. }) => Some(LastReply::Unconfirmed),
             Ok(_) => None,
             Err(_) if self.is_leaving => None,
             // The waiter goes on without the server's queue, and still knows that the lock is held.
@@ -191,6 +187,7 @@ pub(super) enum LastReply {
     Nothing,
     Busy,
     Grant,
+    Unconfirmed,
     Fault,
 }
 
@@ -232,38 +229,58 @@ impl Client {
         let limit = Duration::from_millis(random.pick(&[100, 1_000]));
         let driver_kind =
             random.pick(&[DriverKind::Async, DriverKind::Async, DriverKind::Blocking]);
-        let tasks = (0..random.between(1, 3))
-            .map(|task| {
-                let task = (at, task as usize);
-                let waker = Arc::new(TaskWaker { woken: Arc::clone(woken), task }).into();
-                let jobs = random.between(1, 4) as u32;
-                let (state, unpolled_until) = (State::Resting, TrueTime(0));
-                Task { jobs, state, timer: 0, unpolled_until, waker }
-            })
-            .collect();
-        let queue = Arc::<WaitQueue>::default();
+        let jobs: Vec<u32> =
+            (0..random.between(1, 3)).map(|_| random.between(1, 4) as u32).collect();
         let wait_mode = WaitMode::draw(random, mutation);
-        let has_queue = wait_mode == WaitMode::Queue;
-        let support = if has_queue { QueueSupport::Full } else { QueueSupport::None };
-        queue.set_support(support);
-        let invalidations = Invalidations::new(Arc::clone(&queue));
-        let watched = Arc::clone(invalidations.watched_keys());
-        Self {
+        Self::new(at, driver_kind, wait_mode, limit, Clock::draw(random, ppm), &jobs, woken)
+    }
+
+    /// Creates a client with one task for each number of `jobs`.
+    pub(super) fn new(
+        at: usize,
+        driver_kind: DriverKind,
+        wait_mode: WaitMode,
+        limit: Duration,
+        clock: Clock,
+        jobs: &[u32],
+        woken: &Arc<Woken>,
+    ) -> Self {
+        let waker =
+            |task| Arc::new(TaskWaker { woken: Arc::clone(woken), task: (at, task) }).into();
+        let task = |(task, &jobs)| Task {
+            jobs,
+            state: State::Resting,
+            timer: 0,
+            unpolled_until: TrueTime(0),
+            waker: waker(task),
+        };
+        let tasks = jobs.iter().enumerate().map(task).collect();
+        let keys = Arc::<Keys>::default();
+        keys.set_support(if wait_mode.has_queue() {
+            QueueSupport::Full
+        } else {
+            QueueSupport::None
+        });
+        let invalidations = Invalidations::new(Arc::clone(&keys));
+        let watched = wait_mode.has_listener().then(|| Arc::clone(invalidations.watched_keys()));
+        let machine = LeaseManager::new(limit).with_keys(Arc::clone(&keys)).with_watches(watched);
+        let mut client = Self {
             driver_kind,
-            clock: Clock::draw(random, ppm),
+            clock,
             limit,
             wait_mode,
             invalidations,
-            used_message: None,
-            queue,
             last_replies: HashMap::new(),
-            contention: Arc::<ContentionTracker>::default(),
             last_listener: None,
-            lease_worker: LeaseWorker::new(
-                LeaseManager::new(limit)
-                    .with_server_queue(support)
-                    .with_watches((wait_mode != WaitMode::Polling).then_some(watched)),
-            ),
+            lease_worker: LeaseWorker {
+                machine,
+                runs: false,
+                busy: false,
+                alarm: 0,
+                wakeup: None,
+                waker: waker(WORKER),
+            },
+            keys,
             slots: Default::default(),
             idle: Vec::new(),
             tasks,
@@ -274,6 +291,17 @@ impl Client {
             cut_off_until: TrueTime(0),
             lost_time: Duration::ZERO,
             observer: None,
+        };
+        client.listen_for_worker();
+        client
+    }
+
+    /// Listens for the next notification of the lease worker.
+    pub(super) fn listen_for_worker(&mut self) {
+        let LeaseWorker { wakeup, waker, .. } = &mut self.lease_worker;
+        // The last listener is dropped after the new one exists, as in the driver.
+        while wakeup.insert(Notification::new(self.keys.wake_worker().listen())).is_notified(waker)
+        {
         }
     }
 
@@ -291,18 +319,16 @@ impl Client {
     }
 }
 
-/// The queue's notification of an acquire, as its driver awaits it.
-pub(super) struct QueueNotification(Option<Pin<Box<dyn Future<Output = ()> + Send>>>);
+/// The notification of a machine, as its driver awaits it.
+pub(super) struct Notification(Pin<Box<dyn Future<Output = ()> + Send>>);
 
-impl QueueNotification {
-    /// Returns the notification of `ticket`; without a ticket there is none.
-    pub(super) fn of(ticket: Option<&Ticket>) -> Self {
-        Self(ticket.map(|ticket| Box::pin(ticket.listen()) as _))
+impl Notification {
+    pub(super) fn new(listener: impl Future<Output = ()> + Send + 'static) -> Self {
+        Self(Box::pin(listener))
     }
 
     pub(super) fn is_notified(&mut self, waker: &Waker) -> bool {
-        let Some(queue_event) = &mut self.0 else { return false };
-        queue_event.as_mut().poll(&mut Context::from_waker(waker)).is_ready()
+        self.0.as_mut().poll(&mut Context::from_waker(waker)).is_ready()
     }
 }
 

@@ -5,10 +5,10 @@ use std::{sync::Arc, time::Duration};
 use tairlock::{BackendError, Lease};
 use tairlock_core::{
     election::{LeaderState, Term},
+    keys::KeyObserver,
     op::{Op, QueueEntry, Response},
     proto::{Channel, Event, LeaderWatch, StateMachine, Step},
     time::Timestamp,
-    wait_queue::KeyObserver,
 };
 
 use super::{
@@ -49,13 +49,20 @@ pub(super) struct Observer {
     leader: (Option<usize>, TrueTime),
 }
 
+impl Observer {
+    /// Accepts a lower term than the last one, because the server has lost writes.
+    pub(super) const fn forget_term(&mut self) {
+        self.term = 0;
+    }
+}
+
 impl Simulation {
     /// Begins to observe an election in each client.
     pub(super) fn begin_observers(&mut self) {
         for at in 0..self.clients.len() {
             let key = self.random.below(self.keys.len());
             let client = &mut self.clients[at];
-            let changes = Arc::new(client.queue.observe(self.keys[key].clone()));
+            let changes = Arc::new(KeyObserver::new(&client.keys, self.keys[key].clone()));
             let machine = LeaderWatch::new(Arc::clone(&changes), client.limit);
             let (reported, leader) = (None, (None, TrueTime(0)));
             client.observer = Some(Observer {
@@ -205,7 +212,8 @@ impl Simulation {
 impl SimServer {
     /// Ends a term shortly before its time is over, if another candidate wants to lead.
     pub(super) fn end_term_early(&mut self, op: &Op, local: Timestamp) {
-        if let Op::AcquireFenced { key, .. } | Op::Enter(QueueEntry { key, .. }) = op
+        if let Op::AcquireFenced { key, token, .. } | Op::Enter(QueueEntry { key, token, .. }) = op
+            && self.store.token(key, local) != Ok(Some(token))
             && self.store.expires(key, local).is_some_and(|end| end.since(local) < EARLY)
         {
             self.store.delete(key, local);

@@ -18,10 +18,10 @@ const fn verb(op: &Op) -> &'static str {
         Op::Enter(_) => "enter",
         Op::Leave { retain: None, .. } => "leave",
         Op::Leave { .. } => "leave and retain",
-        Op::Decline { .. } => "decline",
         Op::ReleaseBatch(_) => "release all of",
         Op::Resume { .. } => "resume",
         Op::InspectBatch(_) | Op::InspectLeader(_) => "read",
+        Op::WaitReplicas { .. } => "wait for the replica",
         Op::QueryTtl { .. } => "what remains",
         _ => "something else",
     }

@@ -16,11 +16,11 @@ use crate::{
         backend::{Backend, ConnectionRole, SharedConnection, measured},
         io::{BoxFuture, Executor},
     },
+    keys::QueueSupport,
     op::PubSubChannel,
     proto::OnInvalidation,
     redis::unused_key,
     time,
-    wait_queue::QueueSupport,
 };
 
 /// The largest number of connections that wait for replicas, for grants and for renewals each. A request that finds all of

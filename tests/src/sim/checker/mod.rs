@@ -5,7 +5,7 @@ mod fences;
 mod history;
 mod stats;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use tairlock::{BackendError, Key, Lease, LeaseState, ReleaseOutcome, Token, Ttl};
 use tairlock_core::{
@@ -45,6 +45,8 @@ pub(super) struct Checker {
     pub(super) served: Vec<usize>,
     /// The last term of each election.
     pub(super) terms: Vec<u64>,
+    /// The tokens for which a release was sent.
+    given_up: HashSet<Token>,
     before: Vec<Option<ServerKey>>,
     pub(super) stats: Stats,
 }
@@ -91,17 +93,6 @@ impl Checker {
         self.end(token, "its acquire was over");
     }
 
-    /// Records that an acquire enters with `token`, which an earlier task of its client may have left to it.
-    pub(super) fn entered_as(&mut self, own: &mut Token, token: &Token) {
-        if index(own) != index(token) {
-            self.acquire_ended(own);
-            let history = self.history(token);
-            (history.acquiring, history.ended_because) = (true, None);
-            *own = token.clone();
-            self.stats.places += 1;
-        }
-    }
-
     pub(super) fn granted(&mut self, token: &Token, lease: Lease, guarded: bool, now: TrueTime) {
         let history = self.history(token);
         (history.acquiring, history.guarded, history.granted_at) = (false, guarded, now);
@@ -145,11 +136,14 @@ impl Checker {
     /// Checks an `op` that a machine wants to send. Its earlier requests may still wait for a connection.
     pub(super) fn decided(&mut self, op: &Op) {
         if let Op::Release { .. } | Op::Retain(_) | Op::ReleaseBatch(_) | Op::Leave { .. } = op {
-            return;
+            return self
+                .given_up
+                .extend(keys_and_tokens(op).into_iter().map(|(_, token)| token.clone()));
         }
         for (_, token) in keys_and_tokens(op) {
             let name = index(token);
-            if let Some(why) = self.tokens[name].ended_because {
+            let given_up = self.given_up.contains(token).then_some("its release was sent");
+            if let Some(why) = self.tokens[name].ended_because.or(given_up) {
                 self.report("I6 silence", || {
                     format!("{} is sent although {why}", super::trace::show(op))
                 });
@@ -184,12 +178,6 @@ impl Checker {
         now: TrueTime,
     ) {
         let before = std::mem::take(&mut self.before);
-        if let (Op::Decline { key, .. }, Ok(Response::HandedOver | Response::KeyMissing)) =
-            (op, reply)
-            && let Some(next) = server.server_key(key, now)
-        {
-            self.handed_over(&next.token, now);
-        }
         for (nth, ((key, token), before)) in
             keys_and_tokens(op).into_iter().zip(&before).enumerate()
         {
@@ -200,23 +188,25 @@ impl Checker {
             };
             let after = server.server_key(key, now);
             self.check_op(op, key, token, response, (before.as_ref(), after.as_ref()));
-            if let (
-                Op::Release { .. } | Op::Leave { .. },
-                Some(Response::Released | Response::HandedOver),
-            ) = (op, response)
+            if let (Op::Release { .. } | Op::Leave { .. }, Some(Response::Released)) =
+                (op, response)
             {
                 self.check_min_hold(token, now);
             }
-            if let (Op::Enter(_) | Op::Leave { .. }, Some(next)) = (op, &after)
+            if let (Op::Enter(_) | Op::Leave { .. } | Op::Release { .. }, Some(next)) = (op, &after)
                 && next.token != *token
                 && before.as_ref().is_none_or(|before| before.token != next.token)
             {
-                self.handed_over(&next.token, now);
+                self.offered(&next.token, now);
+                if let Some((fence, owner)) = server.last_fence(key, now)
+                    && owner == next.token.as_bytes()
+                {
+                    self.record_fence(index(&next.token), fence);
+                }
             }
-            if let (Op::Enter(_), Some(Response::Queued { .. })) = (op, response) {
+            if let (Op::Enter(entry), Some(Response::Queued { .. })) = (op, response) {
                 let history = self.history(token);
-                let last = history.entered.map_or(sent_at, |(last, _)| last.max(sent_at));
-                history.entered = Some((last, now));
+                history.alive_until = history.alive_until.max(now + entry.lifetime);
             }
             let history = self.history(token);
             history.retained |= response == Some(&Response::Retained);
@@ -228,7 +218,7 @@ impl Checker {
             {
                 history.confirmed = history.confirmed.max(Some(sent_at));
             }
-            // A repeated *enter* sets the TTL anew.
+            // A claim sets the TTL anew.
             if let (
                 Op::Enter(_),
                 Some(Response::AlreadyHeld | Response::GrantedFenced { already_held: true, .. }),
@@ -279,8 +269,7 @@ impl Checker {
                 ) =>
             {
                 let history = &mut self.tokens[name];
-                // An earlier hand-over was given up.
-                (history.made, history.handed_over_at) = (history.made + 1, None);
+                history.made += 1;
                 if matches!(op, Op::Enter(_)) || history.permits.is_some() {
                     self.served.push(name);
                 }
@@ -294,6 +283,11 @@ impl Checker {
                     )
                 );
                 self.stats.found_again += u64::from(again);
+                if is_own && after.map(|it| it.expires) < before.map(|it| it.expires) {
+                    self.report("a claim shortens no lease", || {
+                        format!("#{name}: {before:?} became {after:?}")
+                    });
+                }
             }
             Op::RenewBatch(_) => {
                 self.stats.renewals += u64::from(response == Some(&Response::Renewed));
@@ -338,8 +332,7 @@ impl Checker {
                     self.stats.releases += 1;
                 }
                 // A free lock goes to the next waiter, whoever leaves the queue.
-                let is_handed_over = before.is_none() && matches!(op, Op::Leave { .. });
-                if !is_own && !is_handed_over && before != after {
+                if !is_own && before.is_some() && before != after {
                     self.report("I5 release", || {
                         format!("a release of #{name} deleted another's {before:?}")
                     });

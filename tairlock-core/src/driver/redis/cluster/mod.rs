@@ -30,11 +30,11 @@ use crate::{
         io::{BoxFuture, Executor, finished, timeout},
         lock,
     },
+    keys::QueueSupport,
     op::{Op, PubSubChannel, Response},
     proto::{Address, ClusterRequest, NodeRequest, OnInvalidation, SlotRange, Topology},
     redis::{address_of, connect_error, with_address},
     time,
-    wait_queue::QueueSupport,
 };
 
 /// The backend of a [`Cluster`].
@@ -269,7 +269,7 @@ impl Backend for ClusterBackend {
     }
 
     fn queue_support(&self) -> QueueSupport {
-        QueueSupport::Unknown
+        QueueSupport::Full
     }
 
     fn node_of(&self, key: &Key) -> Option<Address> {

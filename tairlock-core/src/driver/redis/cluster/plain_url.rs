@@ -16,9 +16,9 @@ use crate::{
             server::Server,
         },
     },
+    keys::QueueSupport,
     op::PubSubChannel,
     proto::{Address, OnInvalidation, Redirects},
-    wait_queue::QueueSupport,
 };
 
 /// One server until its first redirect, and from then on the cluster that it is the seed of.
