@@ -2,94 +2,106 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::{StreamExt as _, stream};
 use tairlock::{Holder, Key, Operation};
 use tairlock_core::{
-    dialect::{SCAN_START, key_state, parse_key_state, parse_scan, scan},
+    dialect::{
+        SCAN_START, has_permits, key_state, parse_key_state, parse_scan, permits_state, scan,
+    },
     key::slot::is_companion_key,
     op::Response,
 };
 
 use crate::{
     arguments::{LsArguments, TargetArguments},
-    deployment::{Deployment, NodeConnection},
-    output::{HolderRecord, Progress, Table, print, print_json},
+    deployment::{Deployment, NodeConnection, connect_sources},
+    output::{LockRecord, Progress, chains, print, print_json, report},
 };
 
-/// Prints the locks whose keys match the pattern.
+/// The number of locks that are read at the same time.
+const CONCURRENT: usize = 64;
+
+/// Prints the locks whose keys match the pattern, sorted by key.
 pub(crate) async fn list(
     arguments: &LsArguments,
     target: &TargetArguments,
     json: bool,
 ) -> anyhow::Result<()> {
-    let deployment = Deployment::new(target)?;
-    let is_quorum = matches!(deployment, Deployment::Quorum(_));
+    let progress = Progress::new();
+    let keys = find(arguments, target, &progress).await?;
+    let sources = connect_sources(target).await?;
+    let queries = keys.iter().flat_map(|key| sources.iter().map(move |source| (key, source)));
+    let mut statuses = stream::iter(queries)
+        .map(async |(key, source)| (key, source, source.client.status(key).await))
+        .buffered(CONCURRENT);
+    let mut records = Vec::new();
+    while let Some((key, source, status)) = statuses.next().await {
+        match status {
+            Ok(status) if status.kind().is_none() => {}
+            Ok(status) => records.push(LockRecord::new(source.server.as_deref(), key, &status)),
+            Err(error) if error.is_transient() => return Err(error.into()),
+            // One odd key must not hide all others.
+            Err(error) => report(&error.to_string()),
+        }
+        progress.show(format!("{} of {} locks", records.len(), keys.len() * sources.len()));
+    }
+    drop(progress);
+    if arguments.chains {
+        records.retain(|record| !record.queue().is_empty());
+    }
+    match (json, arguments.chains) {
+        (true, _) => records.iter().try_for_each(print_json)?,
+        (false, true) => print(&chains(&records))?,
+        (false, false) => print(&LockRecord::table(&records).to_string())?,
+    }
+    Ok(())
+}
+
+/// Returns the keys of the locks that match the pattern, without the prefix.
+async fn find(
+    arguments: &LsArguments,
+    target: &TargetArguments,
+    progress: &Progress,
+) -> anyhow::Result<BTreeSet<Vec<u8>>> {
     let prefix = target.prefix.as_bytes();
     let pattern = [&literal(prefix), arguments.pattern.as_encoded_bytes()].concat();
-    let (mut table, mut count) = (Table::new(HEAD), 0);
-    let progress = Progress::new();
-    for mut node in deployment.connect_nodes(target).await? {
-        let server = is_quorum.then(|| node.address().to_owned());
-        let mut seen = BTreeSet::new();
+    let mut found = BTreeSet::new();
+    for mut node in Deployment::new(target)?.connect_nodes(target).await? {
         let mut cursor = SCAN_START;
         loop {
             let (next, keys) = parse_scan(node.send(&scan(cursor, &pattern)).await?.pop())?;
-            // A server may return a key twice.
-            let keys: Vec<_> = keys.into_iter().filter(|key| !seen.contains(key)).collect();
-            for (key, holder) in locks(&mut node, &keys).await? {
-                let name = key.strip_prefix(prefix).unwrap_or(&key);
-                let record = HolderRecord::new(name, Some(&holder), None);
-                let record = HolderRecord { server: server.clone(), ..record };
-                seen.insert(key);
-                count += 1;
-                if json {
-                    print_json(&record)?;
-                } else {
-                    let [key, holder, since, remaining, _] = record.cells();
-                    table.add([key, holder, since, remaining]);
-                }
-            }
-            progress.show(format!("{}: {count} locks so far", node.address()));
+            let locks = locks(&mut node, keys).await?;
+            found.extend(locks.iter().filter_map(|key| key.strip_prefix(prefix)).map(Vec::from));
+            progress.show(format!("{}: {} locks so far", node.address(), found.len()));
             cursor = next;
             if cursor == SCAN_START {
                 break;
             }
         }
     }
-    drop(progress);
-    if !json {
-        print(&table.to_string())?;
-    }
-    Ok(())
+    Ok(found)
 }
 
-/// The heads of the columns. Waiters are left out, because they cost a further request for each lock.
-const HEAD: [&str; 4] = ["KEY", "HOLDER", "SINCE", "REMAINING"];
-
-/// Returns those of `keys` that hold a token of tairlock, with their holders.
-async fn locks(
-    node: &mut NodeConnection,
-    keys: &[Vec<u8>],
-) -> anyhow::Result<Vec<(Vec<u8>, Holder)>> {
+/// Returns those of `keys` that hold a token of tairlock, or permits.
+async fn locks(node: &mut NodeConnection, mut keys: Vec<Vec<u8>>) -> anyhow::Result<Vec<Vec<u8>>> {
+    keys.retain(|key| !is_companion_key(key));
     if keys.is_empty() {
-        return Ok(Vec::new());
+        return Ok(keys);
     }
-    let batch = keys.iter().flat_map(|key| key_state(key)).collect();
-    let mut replies = node.send(&batch).await?.into_iter();
-    let mut locks = Vec::new();
-    for key in keys {
-        let (Some(value), Some(ttl)) = (replies.next(), replies.next()) else { break };
-        if is_companion_key(key) {
-            continue;
-        }
-        let Some(state) = parse_key_state(value, ttl).filter(|state| state.ttl.is_some()) else {
-            continue;
+    let reads = keys.iter().flat_map(|key| key_state(key).into_iter().chain([permits_state(key)]));
+    let mut replies = node.send(&reads.collect()).await?.into_iter();
+    keys.retain(|key| {
+        let [Some(value), Some(ttl), Some(permits)] = [(); 3].map(|()| replies.next()) else {
+            return false;
         };
-        let response = Ok(Response::Holder(state));
-        let holder = Holder::from_reply(Key::new(key)?, Operation::Inspect, response, |_| false)?;
-        let holder = holder.filter(|holder| holder.foreign().is_none());
-        locks.extend(holder.map(|holder| (key.clone(), holder)));
-    }
-    Ok(locks)
+        let holder = || {
+            let state = parse_key_state(value, ttl).filter(|state| state.ttl.is_some())?;
+            let (key, reply) = (Key::new(key).ok()?, Ok(Response::Holder(state)));
+            Holder::from_reply(key, Operation::Inspect, reply, |_| false).ok()?
+        };
+        has_permits(&permits) || holder().is_some_and(|holder| holder.foreign().is_none())
+    });
+    Ok(keys)
 }
 
 /// Returns the pattern that matches `text` and nothing else.

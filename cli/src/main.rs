@@ -53,11 +53,7 @@ fn on_error(error: &anyhow::Error, json: bool) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let text = error.downcast_ref().map_or_else(|| format!("{error:#}"), output::with_flags);
-    if json {
-        _ = output::eprint_json(&serde_json::json!({ "error": output::without_passwords(&text) }));
-    } else {
-        output::report(&text);
-    }
+    output::report_error(&text, json);
     ExitCode::from(exit_code::FAILED)
 }
 

@@ -1,23 +1,29 @@
-//! `tairlock watch`: the holder and the waiters of one lock, as they change.
+//! `tairlock watch`: the holders and the waiters of one lock, as they change.
 
 use std::{
-    collections::HashMap,
     io::{self, IsTerminal as _},
+    time::{Duration, SystemTime},
 };
 
+use anstream::adapter::strip_str;
+use tairlock::Error;
+use terminal_size::{Height, Width, terminal_size_of};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::{
     arguments::{TargetArguments, WatchArguments},
     deployment::connect_sources,
     inspect::query,
-    output::{HolderRecord, Table, print, print_json},
+    output::{LockRecord, print, print_json, report_error, without_passwords},
 };
 
 /// Moves the cursor to the beginning of the line above, and clears the rest of the screen.
 const REDRAW: &str = "\u{1b}[A\r\u{1b}[J";
 
-/// Prints the holder until the process is interrupted, or until the lock is free.
+/// Switch the terminal's own wrapping of lines off and on. A line of wide characters would take more rows than counted.
+const WRAPPING: [&str; 2] = ["\u{1b}[?7l", "\u{1b}[?7h"];
+
+/// Prints the lock until the process is interrupted, or until the lock is free. An outage of the server does not end it.
 pub(crate) async fn watch(
     arguments: &WatchArguments,
     target: &TargetArguments,
@@ -25,44 +31,72 @@ pub(crate) async fn watch(
 ) -> anyhow::Result<()> {
     let sources = connect_sources(target).await?;
     let is_live = !json && io::stdout().is_terminal();
-    let mut ticks = interval(arguments.interval.max(std::time::Duration::from_millis(10)));
+    let mut ticks = interval(arguments.interval.max(Duration::from_millis(10)));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut last = HashMap::new();
-    let mut lines = 0;
+    let mut last = vec![None; sources.len()];
+    let mut rows = 0;
     loop {
         ticks.tick().await;
+        let (key, statuses) = query(&sources, &arguments.key).await;
         let mut records = Vec::new();
-        for source in &sources {
-            records.push(query(source, arguments.key.as_encoded_bytes()).await?);
+        for (source, status) in sources.iter().zip(statuses) {
+            records.push(match status {
+                Err(error) if !error.is_transient() => return Err(error.into()),
+                status => status.map(|it| LockRecord::new(source.server.as_deref(), &key, &it)),
+            });
         }
         if is_live {
-            let mut table = Table::new(HolderRecord::HEAD);
-            records.iter().for_each(|record| table.add(record.cells()));
-            print(&(REDRAW.repeat(lines) + &table.to_string()))?;
-            lines = records.len() + 1;
+            rows = redraw(&records, rows)?;
         } else {
-            for record in &records {
-                let state = (record.holder_text(), record.since.clone(), record.waiters);
-                if last.insert(record.server.clone(), state.clone()) != Some(state) {
-                    if json { print_json(record)? } else { print(&sentence(record))? }
+            for (record, last) in records.iter().zip(&mut last) {
+                let state = Some(record.as_ref().ok().map(LockRecord::fingerprint));
+                if std::mem::replace(last, state) != *last {
+                    log(record, json)?;
                 }
             }
         }
-        if arguments.until_free && records.iter().all(|record| !record.held) {
+        let is_known = records.iter().flatten().count() > records.len() / 2;
+        if arguments.until_free && is_known && !records.iter().flatten().any(LockRecord::is_held) {
             return Ok(());
         }
     }
 }
 
-/// Returns a change as a line, for logs.
-fn sentence(record: &HolderRecord) -> String {
-    let now = humantime::format_rfc3339_seconds(std::time::SystemTime::now());
-    let [key, holder, since, remaining, waiters] = record.cells();
-    if record.held {
-        format!(
-            "{now} {key}: held by {holder} since {since}, {remaining} left, {waiters} waiting\n"
-        )
-    } else {
-        format!("{now} {key}: free, {waiters} waiting\n")
+/// Prints a change as a line.
+fn log(record: &Result<LockRecord, Error>, json: bool) -> anyhow::Result<()> {
+    let now = humantime::format_rfc3339_seconds(SystemTime::now());
+    match record {
+        Ok(record) if json => print_json(record)?,
+        Ok(record) => print(&format!("{now} {}\n", record.sentence()))?,
+        Err(error) => report_error(&format!("{error}; still watching"), json),
     }
+    Ok(())
+}
+
+/// Draws the table in place of the last `rows` of the terminal, and returns the number of its rows.
+fn redraw(records: &[Result<LockRecord, Error>], rows: usize) -> io::Result<usize> {
+    let mut table = LockRecord::table(records.iter().flatten());
+    for error in records.iter().filter_map(|record| record.as_ref().err()) {
+        table.add_line(&without_passwords(&format!("unknown: {error}")));
+    }
+    let (Width(width), Height(height)) =
+        terminal_size_of(io::stdout()).unwrap_or((Width(u16::MAX), Height(u16::MAX)));
+    let lines = fit(&strip_str(&table.to_string()).to_string(), width.into(), height.into());
+    let [off, on] = WRAPPING;
+    print(&format!("{}{off}{}\n{on}", REDRAW.repeat(rows), lines.join("\n")))?;
+    Ok(lines.len())
+}
+
+/// Returns `text` as rows of a terminal. The cursor cannot return to a row that has left the screen, so the rest is cut.
+fn fit(text: &str, width: usize, height: usize) -> Vec<String> {
+    let mut rows = Vec::new();
+    for line in text.lines() {
+        let letters: Vec<_> = line.chars().collect();
+        rows.extend(letters.chunks(width.max(1)).map(String::from_iter));
+    }
+    if rows.len() >= height {
+        rows.truncate(height.saturating_sub(2));
+        rows.push("…".to_owned());
+    }
+    rows
 }

@@ -51,6 +51,7 @@ pub use lease::{
     outcome::ReleaseOutcome,
     set::Leases,
     state::{LeaseState, LossReason},
+    status::{LockSnapshot, Waiter},
 };
 pub use macro_support::conflict::IsConflict;
 pub use options::{CommandSet, WaitMode, confirm::Confirm};

@@ -147,7 +147,8 @@ pub use tairlock_core::redis::Credentials;
 pub use tairlock_core::{
     BackendError, BackendErrorKind, Codec, CommandSet, ConfigError, Confirm, DefaultCodec, Error,
     Expiry, FencedSnapshot, Holder, Holders, IsConflict, Key, Label, Lease, LeaseState, Leases,
-    LockKind, LossReason, Operation, ReleaseOutcome, Snapshot, Token, Ttl, WaitMode,
+    LockKind, LockSnapshot, LossReason, Operation, ReleaseOutcome, Snapshot, Token, Ttl, WaitMode,
+    Waiter,
     client::label::IntoLabel,
     election::{Leader, Leadership, Term},
     key::builder::KeyBuilder,

@@ -47,11 +47,11 @@ pub(crate) struct Arguments {
 pub(crate) enum Command {
     /// Runs a command while holding a lock.
     Run(RunArguments),
-    /// Shows the holders of locks.
+    /// Shows the holders and the waiters of locks.
     Inspect(InspectArguments),
     /// Lists the locks that are held.
     Ls(LsArguments),
-    /// Shows the holder and the waiters of a lock until it is interrupted.
+    /// Shows the holders and the waiters of a lock until it is interrupted.
     Watch(WatchArguments),
     /// Releases a lock that another client holds.
     Release(ReleaseArguments),
@@ -200,6 +200,10 @@ pub(crate) struct LsArguments {
     /// The keys to list, with `*`, `?` and `[ab]` as in SCAN.
     #[arg(default_value = "*")]
     pub(crate) pattern: OsString,
+
+    /// Shows who waits for whom, and only the locks that have waiters.
+    #[arg(long)]
+    pub(crate) chains: bool,
 }
 
 /// The arguments of `watch`.
@@ -227,6 +231,10 @@ pub(crate) struct ReleaseArguments {
     /// Confirms that the holder may still be at work: for a moment there can be two.
     #[arg(long, required = true)]
     pub(crate) force: bool,
+
+    /// Releases only the holder with this ID or label, as `ls` and `inspect` show them.
+    #[arg(long, value_name = "ID")]
+    pub(crate) holder: Option<String>,
 
     /// Asks no question.
     #[arg(long, short)]

@@ -93,6 +93,16 @@ pub(crate) struct TargetArguments {
     )]
     pub(crate) prefix: String,
 
+    /// The name under which others see this client, in place of `host:pid`.
+    #[arg(
+        long,
+        global = true,
+        env = "TAIRLOCK_LABEL",
+        hide_env_values = true,
+        value_name = "NAME"
+    )]
+    pub(crate) label: Option<String>,
+
     /// How long to wait for a connection, and for each reply.
     #[arg(
         long,
@@ -113,7 +123,7 @@ fn without_empty_variable(argument: Arg) -> Arg {
     }
 }
 
-/// The environment variables that a command under a lock does not receive.
+/// The environment variables that a command under a lock does not receive. It keeps the label, so that a job's locks have one name.
 pub(crate) const VARIABLES: [&str; 10] = [
     "TAIRLOCK_URL",
     "TAIRLOCK_CLUSTER",

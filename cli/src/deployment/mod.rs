@@ -142,9 +142,10 @@ pub(crate) async fn connect_for_diagnosis(
 }
 
 fn builder(arguments: &TargetArguments) -> ClientBuilder {
-    Secrets::new(arguments)
+    let builder = Secrets::new(arguments)
         .renew_in(Client::builder())
         .prefix(&arguments.prefix)
         .connect_timeout(arguments.timeout)
-        .response_timeout(arguments.timeout)
+        .response_timeout(arguments.timeout);
+    arguments.label.iter().fold(builder, |builder, label| builder.label(label.clone()))
 }

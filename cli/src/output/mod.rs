@@ -1,7 +1,8 @@
 //! The output: records as text or as JSON, tables, and messages without passwords.
 
+mod chains;
 mod errors;
-mod holder;
+mod lock;
 mod progress;
 mod table;
 mod text;
@@ -13,8 +14,9 @@ use std::{
 
 use serde::Serialize;
 
+pub(crate) use chains::chains;
 pub(crate) use errors::with_flags;
-pub(crate) use holder::HolderRecord;
+pub(crate) use lock::LockRecord;
 pub(crate) use progress::Progress;
 pub(crate) use table::Table;
 pub(crate) use text::{duration, key_field, millis, shown};
@@ -40,6 +42,15 @@ pub(crate) fn eprint_json(record: &impl Serialize) -> anyhow::Result<()> {
 /// Prints a message to the standard error, as one line.
 pub(crate) fn report(message: &str) {
     eprint(&format!("tairlock: {}\n", text::visible(&without_passwords(message))));
+}
+
+/// Prints an error to the standard error, as a message or as JSON.
+pub(crate) fn report_error(text: &str, json: bool) {
+    if json {
+        _ = eprint_json(&serde_json::json!({ "error": without_passwords(text) }));
+    } else {
+        report(text);
+    }
 }
 
 /// Prints a usage error, which has several lines.

@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use tairlock::{Client, Error, Holder, Lock, Once};
+use tairlock::{Client, Error, Lock, Once};
 use tokio::time::{sleep, timeout};
 
 use super::turn::Turn;
 use crate::{
     arguments::{FOREVER, RunArguments, TargetArguments},
     deployment,
-    output::{HolderRecord, duration, report, shown},
+    output::{LockRecord, duration, report, shown},
 };
 
 /// The time after which a message says what `run` waits for.
@@ -57,8 +57,8 @@ pub(super) async fn acquire<'a>(
     }
     let key = arguments.key.as_encoded_bytes();
     let name_holder = async {
-        if let Ok(Some(holder)) = client.inspect(key).await {
-            report(&format!("waiting for lock \"{}\", held by {}", shown(key), name(key, &holder)));
+        if let Some((names, _)) = holders(client, key).await {
+            report(&format!("waiting for lock \"{}\", held by {names}", shown(key)));
         }
         std::future::pending().await
     };
@@ -84,9 +84,9 @@ fn lock(arguments: &RunArguments, client: &Client) -> Lock {
 /// Says why the command does not run. `--skip` is silent, unless the job would be skipped for ever.
 pub(super) async fn report_busy(arguments: &RunArguments, client: &Client, waited: Duration) {
     let key = arguments.key.as_encoded_bytes();
-    let holder = client.inspect(key).await.ok().flatten();
-    let remedy = match &holder {
-        Some(holder) if holder.remaining().is_none() => {
+    let holders = holders(client, key).await;
+    let remedy = match &holders {
+        Some((_, true)) => {
             "its key never expires, so if that holder is gone, remove it with `tairlock release --force`"
         }
         _ if arguments.skip => return,
@@ -96,10 +96,13 @@ pub(super) async fn report_busy(arguments: &RunArguments, client: &Client, waite
         Duration::ZERO => "is busy".to_owned(),
         _ => format!("was not free within {}", duration(waited)),
     };
-    let held = holder.map(|holder| format!(": held by {}", name(key, &holder))).unwrap_or_default();
+    let held = holders.map(|(names, _)| format!(": held by {names}")).unwrap_or_default();
     report(&format!("lock \"{}\" {state}{held}; {remedy}", shown(key)));
 }
 
-fn name(key: &[u8], holder: &Holder) -> String {
-    HolderRecord::new(key, Some(holder), None).holder_text()
+/// Returns the names of the holders, and whether the key never expires; `None` if the lock is free or cannot be read.
+async fn holders(client: &Client, key: &[u8]) -> Option<(String, bool)> {
+    let status = client.status(key).await.ok()?;
+    let never_expires = status.holders().first()?.remaining().is_none();
+    Some((LockRecord::new(None, key, &status).holders_text(), never_expires))
 }

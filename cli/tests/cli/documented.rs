@@ -13,10 +13,12 @@ fn documented(page: &str) -> Vec<(&str, &str)> {
     commands.filter_map(|command| command.split_once('\n')).collect()
 }
 
-/// Returns the words of each line, without numbers. Lines that differ by numbers only count once.
+/// Returns the words of each line, without numbers and IDs. Lines that differ by numbers only count once.
 fn shape(output: &str, host: &str) -> Vec<String> {
     let line = |line: &str| {
-        let line = line.replace(host, "web-1:");
+        let is_id = |word: &&str| word.len() == 8 && word.bytes().all(|it| it.is_ascii_hexdigit());
+        let words: Vec<_> = line.split(' ').filter(|word| !is_id(word)).collect();
+        let line = words.join(" ").replace(host, "web-1:");
         let text = line.split(|next: char| next.is_ascii_digit()).filter(|part| !part.is_empty());
         let text = text.collect::<String>();
         text.split_whitespace().filter(|word| *word != ".").collect::<Vec<_>>().join(" ")
@@ -36,10 +38,19 @@ fn guide_shows_the_real_output() {
     let cli = Cli::new(&server.url());
     let folder = Path::new(TAIRLOCK).parent().expect("a folder").display();
 
-    let other = cli.start(&["run", "payout:eu", "--", "sh", "-c", "echo ready; exec sleep 600"]);
-    assert_eq!(other.line(), "ready");
-    let label = cli.output(&["inspect", "payout:eu", "--json"]).json()[0]["holder"].clone();
+    let label = {
+        let _unnamed = cli.hold(&["unnamed"]);
+        let label = cli.output(&["inspect", "unnamed", "--json"]).json()[0]["holder"].clone();
+        cli.output(&["release", "--force", "--yes", "unnamed"]);
+        label
+    };
     let host = label.as_str().and_then(|label| label.rsplit_once(':')).expect("host:pid").0;
+    let _jobs = [
+        cli.hold(&["payout:eu", "--label", "payouts"]),
+        cli.hold(&["pdf", "--permits", "2", "--label", "refunds"]),
+        cli.queue(&["payout:eu", "--label", "refunds"]),
+        cli.queue(&["pdf", "--permits", "2", "--take", "2", "--label", "audit"]),
+    ];
 
     let commands = documented(&page);
     assert!(commands.len() > 5, "{commands:?}");

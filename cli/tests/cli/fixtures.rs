@@ -3,7 +3,9 @@
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use tairlock_tests::{program::Program, server::Server, test_server::Endpoint};
+use tairlock_tests::{
+    program::Program, real_time::wait_until, server::Server, test_server::Endpoint,
+};
 
 /// The path of the program.
 pub(crate) const TAIRLOCK: &str = env!("CARGO_BIN_EXE_tairlock");
@@ -85,6 +87,16 @@ impl Cli {
         let holder = self.start(&[&["run"], arguments, &HOLD].concat());
         assert_eq!(holder.line(), "ready");
         holder
+    }
+
+    /// Starts `run` with these arguments, of which the first is the key, and returns when it stands in the queue.
+    pub(crate) fn queue(&self, arguments: &[&str]) -> Program {
+        let waiting =
+            || self.output(&["inspect", arguments[0], "--json"]).json()[0]["waiters"].as_u64();
+        let before = waiting();
+        let waiter = self.start(&[&["run", "--wait", "forever"], arguments, &HOLD].concat());
+        wait_until("it stands in the queue", || waiting() > before);
+        waiter
     }
 
     /// Starts the program, whose lines then include those of its standard error.

@@ -6,6 +6,7 @@ mod disruption;
 mod documented;
 mod fixtures;
 mod formats;
+mod holders;
 mod input;
 mod once;
 mod run;

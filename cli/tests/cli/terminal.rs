@@ -1,13 +1,13 @@
 //! The differences in a terminal: colours, a live display, and Ctrl-C.
 
 use std::{
-    io::{BufRead as _, BufReader, Lines, Write as _},
+    io::{BufRead as _, BufReader, Write as _},
     process::{Child, ChildStdin, ChildStdout, Command, Stdio},
 };
 
 use tairlock_tests::server::Server;
 
-use crate::fixtures::{Cli, TAIRLOCK};
+use crate::fixtures::{Cli, TAIRLOCK, server};
 
 /// Returns the command that runs this line of a shell in a pseudo-terminal.
 fn in_terminal(line: &str) -> Command {
@@ -46,7 +46,7 @@ fn watch_redraws_its_lines_in_a_terminal() {
         Terminal::start(&format!("{TAIRLOCK} --url {url} watch job --until-free --interval 20ms"));
     while !terminal.wait_for("").starts_with("job ") {}
     holder.terminate();
-    let rest: String = terminal.lines.map(|line| line.expect("text")).collect();
+    let rest: String = terminal.lines().collect();
     let (_, last) = rest.rsplit_once("\u{1b}[J").expect("the display is drawn again");
     assert!(last.contains("free"), "{rest:?}");
 }
@@ -55,7 +55,7 @@ fn watch_redraws_its_lines_in_a_terminal() {
 struct Terminal {
     process: Child,
     keys: ChildStdin,
-    lines: Lines<BufReader<ChildStdout>>,
+    screen: BufReader<ChildStdout>,
 }
 
 impl Terminal {
@@ -65,8 +65,12 @@ impl Terminal {
         let mut process =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("script");
         let keys = process.stdin.take().expect("the keyboard");
-        let lines = BufReader::new(process.stdout.take().expect("the screen")).lines();
-        Self { process, keys, lines }
+        let screen = BufReader::new(process.stdout.take().expect("the screen"));
+        Self { process, keys, screen }
+    }
+
+    fn lines(&mut self) -> impl Iterator<Item = String> {
+        (&mut self.screen).lines().map(|line| line.expect("text"))
     }
 
     fn press(&mut self, keys: &str) {
@@ -75,7 +79,7 @@ impl Terminal {
 
     /// Returns the next line that ends with `end`.
     fn wait_for(&mut self, end: &str) -> String {
-        let mut lines = self.lines.by_ref().map(|line| line.expect("text").trim_end().to_owned());
+        let mut lines = self.lines().map(|line| line.trim_end().to_owned());
         lines
             .find(|line| line.ends_with(end))
             .unwrap_or_else(|| panic!("no line ends with {end:?}"))
@@ -102,7 +106,7 @@ fn interrupt_key_reaches_the_command_once() {
     let label = record["holder"].as_str().and_then(|label| label.rsplit_once(':'));
     let run = label.expect("host:pid").1;
     assert!(Command::new("kill").args(["-USR1", run]).status().expect("kill").success());
-    let rest: Vec<_> = terminal.lines.by_ref().take(2).map(|line| line.expect("text")).collect();
+    let rest: Vec<_> = terminal.lines().take(2).collect();
     assert_eq!(rest, ["the end", "code 5"]);
     assert!(terminal.process.wait().expect("its end").success());
 }
@@ -116,7 +120,7 @@ fn interrupt_key_stops_a_loop_around_run() {
         Terminal::start(&format!("for step in 1 2; do {run} -- sh -c '{script}' $step; done"));
     terminal.wait_for("ready");
     terminal.press(INTERRUPT);
-    let rest: String = terminal.lines.by_ref().map(|line| line.expect("text")).collect();
+    let rest: String = terminal.lines().collect();
     assert!(!rest.contains("second"), "{rest}");
     assert_eq!(terminal.process.wait().expect("its end").code(), Some(130));
     let record = &Cli::new(&server.url()).output(&["inspect", "job", "--json"]).json()[0];
@@ -158,6 +162,42 @@ fn forced_release_asks_in_a_terminal() {
         assert!(terminal.process.wait().expect("its end").success());
         assert_eq!(cli.output(&["inspect", "job", "--json"]).json()[0]["held"], is_held);
     }
+}
+
+/// The question named one holder, and the answer ended the job of the next.
+#[test]
+fn forced_release_ends_only_the_holder_in_its_question() {
+    let (server, cli) = server();
+    let first = cli.hold(&["job", "--label", "first"]);
+    let next = cli.queue(&["job", "--label", "next"]);
+    let mut terminal =
+        Terminal::start(&format!("{TAIRLOCK} --url {} release --force job", server.url()));
+    // The question ends no line.
+    let mut question = Vec::new();
+    terminal.screen.read_until(b'?', &mut question).expect("a question");
+    assert!(String::from_utf8_lossy(&question).contains("from first,"));
+    first.terminate();
+    assert_eq!(next.line(), "ready");
+    terminal.press("y\n");
+    terminal.wait_for("job: nothing was released: it is no longer held by first");
+    assert!(terminal.process.wait().expect("its end").success());
+    assert_eq!(cli.output(&["inspect", "job", "--json"]).json()[0]["holder"], "next");
+}
+
+/// A row that wrapped left a stale line behind at each redraw.
+#[test]
+fn watch_goes_up_as_many_rows_as_it_has_drawn() {
+    let (server, cli) = server();
+    let holder = cli.hold(&["job"]);
+    let watch = format!("{TAIRLOCK} --url {} watch job --until-free --interval 20ms", server.url());
+    let mut terminal = Terminal::start(&format!("stty cols 30 rows 24; {watch}"));
+    let frame: Vec<_> = terminal.lines().take_while(|row| !row.contains("\u{1b}[A\r")).collect();
+    assert!(frame.len() > 2, "{frame:?}");
+    let next = terminal.lines().find(|row| row.contains("\u{1b}[A\r")).expect("a redraw");
+    assert_eq!(next.matches("\u{1b}[A").count(), frame.len(), "{frame:?}");
+    holder.terminate();
+    terminal.lines().for_each(drop);
+    assert!(terminal.process.wait().expect("its end").success());
 }
 
 /// Between two questions, a renewal would restore the key on the first server.

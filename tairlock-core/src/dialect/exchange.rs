@@ -2,7 +2,7 @@
 
 use super::{
     Batch, Capabilities, Command, Decoded, Encoding, OpArgs, OpKind, OpParams, Reply, asking,
-    hints, inspect, permits,
+    hints, inspect, permits, waiters,
 };
 use crate::{
     BackendError, Token,
@@ -157,6 +157,11 @@ impl<'a> Exchange<'a> {
                 let lock = || sub(OpKind::Inspect, key, OpArgs::None);
                 let fence = SubExchange { encoding: &inspect::INSPECT_FENCE, ..lock() };
                 return Self::of(capabilities, vec![lock(), fence], ReplyShape::Many);
+            }
+            Op::ListWaiters(key) => {
+                let count = sub(OpKind::CountWaiters, key, OpArgs::None);
+                let list = SubExchange { encoding: &waiters::LIST, ..count };
+                return Self::of(capabilities, vec![list], ReplyShape::One);
             }
             Op::Retain(renewal) => {
                 let sub = SubExchange { retains: true, ..renew(renewal) };

@@ -2,7 +2,7 @@
 
 use super::{Batch, Command, Decoded, Reply, inspect};
 use crate::{
-    BackendError, BackendErrorKind,
+    BackendError, BackendErrorKind, LockKind,
     op::{KeyState, Response},
 };
 
@@ -51,6 +51,20 @@ pub fn parse_scan(reply: Option<Reply>) -> Result<(u64, Vec<Vec<u8>>), BackendEr
 pub fn key_state(key: &[u8]) -> [Command; 2] {
     let value = Command::new("GETRANGE").arg(key).arg("0").arg(MAX_TOKEN - 1);
     [value, Command::new("PTTL").arg(key)]
+}
+
+/// Returns the command that reads the state of a lock with permits.
+#[must_use]
+pub fn permits_state(key: &[u8]) -> Command {
+    Command::new("HGET").arg(key).arg("state")
+}
+
+/// Returns whether the reply to [`permits_state`] is that of a read/write lock or a semaphore.
+#[must_use]
+pub fn has_permits(reply: &Reply) -> bool {
+    let Reply::Bytes(state) = reply else { return false };
+    let kind = str::from_utf8(state).ok().and_then(LockKind::parse);
+    kind.is_some_and(|kind| kind != LockKind::Exclusive)
 }
 
 /// Parses the two replies to [`key_state`]; `None` if the key is missing or holds no string.

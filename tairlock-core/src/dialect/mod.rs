@@ -32,6 +32,7 @@ mod tair;
 mod tracking;
 mod transaction;
 mod wait;
+mod waiters;
 
 use std::fmt::Debug;
 
@@ -41,7 +42,9 @@ pub use detect::{Detection, login, ping, select};
 pub use detector::{ConnectionDetection, DetectionOptions, Detector};
 pub use doctor::{diagnostic_batch, parse_diagnostics};
 pub use exchange::Exchange;
-pub use listing::{SCAN_START, key_state, parse_key_state, parse_scan, scan};
+pub use listing::{
+    SCAN_START, has_permits, key_state, parse_key_state, parse_scan, permits_state, scan,
+};
 pub use params::{OpArgs, OpParams};
 pub use queue::{change_subscription, parse_queue_message, subscribe, wake_sharded};
 pub use resp::{Arg, Batch, Command, Reply};

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::{LeaderState, PAYLOAD};
+use super::LeaderState;
 use crate::{
     BackendError, Error, Holder, Key, Operation,
     op::{KeyState, Response},
@@ -31,7 +31,7 @@ impl Leader {
     /// Returns the payload that the leader set before its campaign, for example its address.
     #[must_use]
     pub fn payload(&self) -> Option<&str> {
-        self.holder.label()?.strip_prefix(PAYLOAD)
+        self.holder.payload()
     }
 
     /// Returns the label of the leader's client, `host:pid` by default; `None` if the leader has a payload instead, or if

@@ -19,10 +19,9 @@ use crate::{
     lease::fence::decode_record,
     op::{KeyState, Op, Response},
     options::LockOptions,
+    token::PAYLOAD,
 };
 
-/// The beginning of a token's label that is a payload.
-const PAYLOAD: &str = "payload=";
 /// The longest payload in bytes: a label without its beginning.
 pub const MAX_PAYLOAD: usize = Label::MAX_LEN - PAYLOAD.len();
 

@@ -3,11 +3,12 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::{
-    BackendError, BackendErrorKind, Error, Key, Operation, Token,
-    op::{KeyState, PermitHolder, Response},
+    BackendError, BackendErrorKind, Error, Key, LockKind, Operation, Permits, Token,
+    op::{KeyState, Op, PermitHolder, Response, WaiterId},
+    token::PAYLOAD,
 };
 
-/// The holder of a lock, as its key shows it; returned by `Client::inspect` and `Client::force_release`.
+/// The holder of a lock, as its key shows it; returned by `Client::inspect`, `Client::status` and `Client::force_release`.
 ///
 /// A `Holder` never shows a whole token, because a client that has the token can release the lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +17,8 @@ pub struct Holder {
     remaining: Option<Duration>,
     own: bool,
     permits: u32,
+    kind: LockKind,
+    token: Token,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +40,25 @@ impl Holder {
             HolderId::Tairlock(Some((label, _))) => Some(label),
             HolderId::Tairlock(None) | HolderId::Foreign(_) => None,
         }
+    }
+
+    /// Returns the payload of an election's leader. Its [`label`](Self::label) is then `payload=` and this text.
+    #[must_use]
+    pub fn payload(&self) -> Option<&str> {
+        self.label()?.strip_prefix(PAYLOAD)
+    }
+
+    /// Returns eight hexadecimal digits that tell this acquisition from others with the same label. They are part of the
+    /// token's digest, and release nothing.
+    #[must_use]
+    pub fn id(&self) -> String {
+        WaiterId::new(&self.token).to_hex()[..8].escape_ascii().to_string()
+    }
+
+    /// Returns the kind of the lock that it holds.
+    #[must_use]
+    pub const fn kind(&self) -> LockKind {
+        self.kind
     }
 
     /// Returns when the holder requested the lock, by its own wall clock; `None` if [`Self::label`] returns `None`.
@@ -76,11 +98,50 @@ impl Holder {
         }
     }
 
-    /// Converts a holder of permits.
-    pub(super) fn of_permits(holder: PermitHolder, is_own: impl FnOnce(&Token) -> bool) -> Self {
+    pub(super) const fn token(&self) -> &Token {
+        &self.token
+    }
+
+    /// Returns the operation that releases this holder alone: the one that it would send itself.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn release_op(&self, key: Key) -> Op {
+        let permits = Permits { kind: self.kind, count: self.permits };
+        let token = self.token.clone();
+        let token = token.with_permits((self.kind != LockKind::Exclusive).then_some(permits));
+        Op::Leave { key, token, retain: None }
+    }
+
+    /// Converts the reply to [`Self::release_op`] into whether it still held the lock; `forget` ends a lease of the client.
+    ///
+    /// # Errors
+    /// [`Error::Backend`].
+    #[doc(hidden)]
+    pub fn on_released(
+        &self,
+        key: Key,
+        reply: Result<Response, BackendError>,
+        forget: impl FnOnce(&Token) -> bool,
+    ) -> Result<bool, Error> {
+        match Response::split(reply).0 {
+            Ok(Response::KeyMissing | Response::HeldByOther) => Ok(false),
+            Ok(Response::Released) => {
+                forget(&self.token);
+                Ok(true)
+            }
+            other => Err(failure(key, Operation::ForceRelease, other)),
+        }
+    }
+
+    /// Converts a holder of a lock of `kind`.
+    pub(super) fn of_permits(
+        kind: LockKind,
+        holder: PermitHolder,
+        is_own: impl FnOnce(&Token) -> bool,
+    ) -> Self {
         let PermitHolder { state: KeyState { token, ttl }, permits } = holder;
         let own = is_own(&token);
-        Self { who: read(&token), remaining: ttl, own, permits }
+        Self { who: read(&token), remaining: ttl, own, permits, kind, token }
     }
 
     /// Converts a server's reply about `key`; `is_own` returns whether a token is the client's own. Of several holders, the
@@ -93,29 +154,40 @@ impl Holder {
         key: Key,
         operation: Operation,
         reply: Result<Response, BackendError>,
-        mut is_own: impl FnMut(&Token) -> bool,
+        is_own: impl FnMut(&Token) -> bool,
     ) -> Result<Option<Self>, Error> {
-        let error = match reply {
-            Ok(Response::KeyMissing) => return Ok(None),
-            Ok(
-                Response::Holder(KeyState { token, ttl: left })
-                | Response::ForceReleased(KeyState { token, ttl: left }),
-            ) => {
-                let holder = PermitHolder { state: KeyState { token, ttl: left }, permits: 1 };
-                return Ok(Some(Self::of_permits(holder, is_own)));
-            }
-            Ok(Response::Holders(all) | Response::ForceReleasedAll(all)) => {
-                let holders = all.holders.into_iter().map(|one| Self::of_permits(one, &mut is_own));
-                return Ok(holders.max_by_key(|holder| holder.remaining));
-            }
-            Ok(other) => {
-                let text = format!("an inspection got an unexpected reply: {other:?}");
-                BackendError::ambiguous(BackendErrorKind::UnexpectedReply, text)
-            }
-            Err(error) => error,
-        };
-        Err(Error::Backend { key: Some(key), operation, error })
+        let holders = Self::all_from_reply(key, operation, reply, is_own)?;
+        Ok(holders.into_iter().max_by_key(|holder| holder.remaining))
     }
+
+    /// As [`Self::from_reply`], with all holders.
+    pub(super) fn all_from_reply(
+        key: Key,
+        operation: Operation,
+        reply: Result<Response, BackendError>,
+        mut is_own: impl FnMut(&Token) -> bool,
+    ) -> Result<Vec<Self>, Error> {
+        let (kind, holders) = match reply {
+            Ok(Response::KeyMissing) => return Ok(Vec::new()),
+            Ok(Response::Holder(state) | Response::ForceReleased(state)) => {
+                (LockKind::Exclusive, vec![PermitHolder { state, permits: 1 }])
+            }
+            Ok(Response::Holders(all) | Response::ForceReleasedAll(all)) => (all.kind, all.holders),
+            other => return Err(failure(key, operation, other)),
+        };
+        Ok(holders.into_iter().map(|one| Self::of_permits(kind, one, &mut is_own)).collect())
+    }
+}
+
+fn failure(key: Key, operation: Operation, reply: Result<Response, BackendError>) -> Error {
+    let error = reply.map_or_else(
+        |error| error,
+        |other| {
+            let text = format!("an inspection got an unexpected reply: {other:?}");
+            BackendError::ambiguous(BackendErrorKind::UnexpectedReply, text)
+        },
+    );
+    Error::Backend { key: Some(key), operation, error }
 }
 
 fn read(token: &Token) -> HolderId {

@@ -54,7 +54,8 @@ impl Holders {
                 if kind != options.kind() {
                     return Err(other_kind(options, kind));
                 }
-                let holders = holders.into_iter().map(|holder| Holder::of_permits(holder, &is_own));
+                let holders =
+                    holders.into_iter().map(|holder| Holder::of_permits(kind, holder, &is_own));
                 Ok(Self { holders: holders.collect(), waiting })
             }
             other => Err(unexpected(options, Operation::Inspect, other)),

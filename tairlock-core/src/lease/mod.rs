@@ -14,6 +14,7 @@ pub mod observer;
 pub mod outcome;
 pub mod set;
 pub mod state;
+pub mod status;
 #[cfg(test)]
 mod tests;
 mod usage;

@@ -139,6 +139,7 @@ impl Store {
                 Ok(self.seen(key, now)?.map_or(Response::KeyMissing, Response::Holder))
             }
             Op::CountWaiters(key) => self.count_waiters(key, now),
+            Op::ListWaiters(key) => self.list_waiters(key, now),
             Op::InspectLeader(key) => {
                 self.apply(&Op::InspectBatch(vec![key.clone(), fence_key(key)]), now)
             }

@@ -16,7 +16,7 @@ pub use queue::{
     EnterMode, MAX_OFFER, MIN_OFFER, PubSubChannel, QueueEntry, QueueMessage, REFRESH_INTERVAL,
     WaiterId,
 };
-pub use response::{KeyState, PermitHolder, PermitHolders, Response};
+pub use response::{KeyState, PermitHolder, PermitHolders, QueuedWaiter, Response};
 
 use crate::{
     Confirm, FenceRetention, Key, Lease, Token, Ttl,
@@ -25,6 +25,9 @@ use crate::{
 
 /// The time by which servers exceed the timeout of an acknowledgement by replicas (measured: up to 100 ms).
 pub(crate) const WAIT_OVERRUN: Duration = Duration::from_millis(100);
+
+/// The number of entries of a queue that [`Op::ListWaiters`] reads.
+pub(crate) const MAX_LISTED_WAITERS: usize = 1_000;
 
 /// An operation on a backend. A dialect encodes it as commands.
 #[derive(Clone, Debug)]
@@ -82,6 +85,8 @@ pub enum Op {
     Inspect(Key),
     /// Returns the number of waiters in the server's queue for a lock.
     CountWaiters(Key),
+    /// Returns the live waiters at the front of the server's queue for a lock, in their order.
+    ListWaiters(Key),
     /// Returns the holders of several locks. On a tracking connection, it also subscribes to the next change of each key.
     InspectBatch(Vec<Key>),
     /// Returns the holder of a lock and the record of its last fence, as a batch of two. Unlike [`Op::InspectBatch`], it reads
@@ -217,6 +222,7 @@ impl Op {
             | Self::Inspect(key)
             | Self::InspectLeader(key)
             | Self::CountWaiters(key)
+            | Self::ListWaiters(key)
             | Self::ForceRelease(key)
             | Self::Resize { key, .. }
             | Self::Resume { key, .. }

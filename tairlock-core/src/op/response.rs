@@ -36,6 +36,17 @@ pub struct PermitHolder {
     pub permits: u32,
 }
 
+/// A live waiter in the server's queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueuedWaiter {
+    /// The waiter's token.
+    pub token: Token,
+    /// The time since its arrival.
+    pub waited: Duration,
+    /// The number of permits that it waits for; 1 for a plain lock.
+    pub permits: u32,
+}
+
 /// A backend's response to an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
@@ -78,6 +89,13 @@ pub enum Response {
     SliceIn(Duration),
     /// [`Op::CountWaiters`](super::Op::CountWaiters): the number of waiters.
     Waiters(u64),
+    /// [`Op::ListWaiters`](super::Op::ListWaiters): the waiters.
+    WaiterList {
+        /// The live ones among the entries that were read.
+        listed: Vec<QueuedWaiter>,
+        /// The number of entries behind those.
+        unlisted: u64,
+    },
     /// [`Op::ForceRelease`](super::Op::ForceRelease): the content that the key had.
     ForceReleased(KeyState),
     /// [`Op::Inspect`](super::Op::Inspect) of a lock with permits: its holders.

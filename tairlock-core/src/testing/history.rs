@@ -75,6 +75,7 @@ pub(super) fn commands(op: &Op) -> Vec<Command> {
         Op::InspectBatch(_)
         | Op::InspectLeader(_)
         | Op::CountWaiters(_)
+        | Op::ListWaiters(_)
         | Op::Claim(..)
         | Op::QueryTtl { .. }
         | Op::WaitReplicas { .. } => return Vec::new(),

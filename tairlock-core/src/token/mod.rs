@@ -125,6 +125,9 @@ impl Hash for Token {
     }
 }
 
+/// The beginning of the label of a leader that has a payload.
+pub(crate) const PAYLOAD: &str = "payload=";
+
 /// The length of a UUID with hyphens.
 const UUID_LEN: usize = 36;
 

@@ -1,10 +1,10 @@
-//! [`Client::inspect`], [`Client::waiters`] and [`Client::force_release`]: the holder of a lock, its waiters, and its
-//! removal.
+//! [`Client::inspect`], [`Client::status`], [`Client::force_release`] and their relatives: the holders of a lock, its
+//! waiters, and their removal.
 // Made of `tairlock/src/client/inspect.rs` by `TWINS=overwrite cargo tidy`: edit it there.
 
 use tairlock_core::op::{Op, Response};
 
-use crate::{Client, Error, Holder, Operation, driver::commands::request};
+use crate::{Client, Error, Holder, LockSnapshot, Operation, driver::commands::request};
 
 impl Client {
     /// Returns the holder of the lock `key` at this moment; `None` if it is free.
@@ -35,6 +35,35 @@ impl Client {
         Holder::from_reply(key, Operation::Inspect, reply, knows)
     }
 
+    /// Returns the lock `key` as it is at this moment: its kind, all of its holders, and its waiters in their order.
+    ///
+    /// It works for every kind of lock, and reads the queue and then the holders. A holder may be stuck because it waits
+    /// itself: look for its label among the waiters of other locks.
+    ///
+    /// ```
+    /// # fn main() -> Result<(), tairlock_sync::Error> {
+    /// let client = tairlock_sync::Client::in_memory();
+    /// let _permits = client.semaphore("uploads", 8).acquire_many(3)?;
+    /// let status = client.status("uploads")?;
+    /// assert_eq!(status.kind(), Some(tairlock_sync::LockKind::Semaphore { permits: 8 }));
+    /// assert_eq!((status.holders().len(), status.permits_in_use()), (1, 3));
+    /// for waiter in status.waiters() {
+    ///     println!("{:?} has waited {:?}", waiter.label(), waiter.waited());
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`inspect`](Client::inspect).
+    pub fn status(&self, key: impl AsRef<[u8]>) -> Result<LockSnapshot, Error> {
+        let key = self.key(key.as_ref())?;
+        let queue = request(self.inner(), Op::ListWaiters(key.clone()), true)?;
+        let lock = request(self.inner(), Op::Inspect(key.clone()), true)?;
+        let knows =
+            |token: &_| self.inner().lease_worker.with_manager(|manager| manager.owns(token));
+        LockSnapshot::from_replies(key, queue, lock, knows)
+    }
+
     /// Returns the number of clients that wait in the server's queue for the lock `key`.
     ///
     /// The callers of one client wait for a plain lock as one. Those that want permits count singly, but beyond a client's first
@@ -61,7 +90,47 @@ impl Client {
         })
     }
 
-    /// Releases the lock `key` of any holder, and returns that holder; `None` if the lock was free.
+    /// Releases the lock `key` of `holder` alone, and returns whether it still held it. Another holder is never touched.
+    ///
+    /// `holder` comes from [`inspect`](Client::inspect) or [`status`](Client::status), and may be one reader or one holder
+    /// of permits. The next waiters get what becomes free, as after any release. The holder learns of its loss as after
+    /// [`force_release`](Client::force_release), and may still be at work until then. Callers of one client that pass
+    /// a lease on among themselves have one token, and so count as one holder.
+    ///
+    /// ```
+    /// # fn main() -> Result<(), tairlock_sync::Error> {
+    /// let client = tairlock_sync::Client::in_memory();
+    /// let stuck = client.lock("report").acquire()?;
+    /// let holder = client.inspect("report")?.expect("a holder");
+    /// assert!(client.force_release_holder("report", &holder)?);
+    /// let next = client.lock("report").acquire()?;
+    /// assert!(!client.force_release_holder("report", &holder)?);
+    /// assert!(next.is_held() && !stuck.is_held());
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Backend`] if a server or the network failed. The call can be repeated safely.
+    /// [`Error::Config`] for an unusable key; [`Error::Closed`].
+    pub fn force_release_holder(
+        &self,
+        key: impl AsRef<[u8]>,
+        holder: &Holder,
+    ) -> Result<bool, Error> {
+        let key = self.key(key.as_ref())?;
+        // Not repeated after a lost reply: the second one would deny a release that the first one has made.
+        let reply = request(self.inner(), holder.release_op(key.clone()), false)?;
+        let forget = |token: &_| {
+            self.inner().lease_worker.with_manager(|manager| manager.on_force_released(token))
+        };
+        let was_held = holder.on_released(key.clone(), reply, forget);
+        self.inner().state.keys.on_changed(&key);
+        was_held
+    }
+
+    /// Releases the lock `key` of any holder, and returns that holder; `None` if the lock was free. Of a read/write lock or
+    /// a semaphore, it releases all holders. [`force_release_holder`](Client::force_release_holder) releases only the one
+    /// that was seen.
     ///
     /// Use it to recover from a holder that hangs. The server reports the change to that holder, whose lease is then lost
     /// ([`LossReason::KeyMissing`](crate::LossReason::KeyMissing)). If the server does not track keys, the holder learns it

@@ -183,6 +183,12 @@ const SINGLE_SERVER_CASES: &[(&str, Case)] = &[
     ("inspect shows the holder", inspect::inspect_shows_the_holder),
     ("inspect shows a foreign value", inspect::inspect_shows_a_foreign_value),
     ("waiting clients are counted", inspect::waiting_clients_are_counted),
+    (
+        "status shows holders and waiters in order",
+        inspect::status_shows_holders_and_waiters_in_order,
+    ),
+    ("release of one holder spares the next", inspect::release_of_one_holder_spares_the_next),
+    ("release of one holder spares the others", inspect::release_of_one_holder_spares_the_others),
     ("force release ends the lease", inspect::force_release_ends_the_lease),
     (
         "inspect and force release refuse foreign types",

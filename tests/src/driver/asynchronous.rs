@@ -155,6 +155,14 @@ impl<E: Executor> TestClient for AsyncClient<E> {
         self.executor.block_on(self.client.waiters(key))
     }
 
+    fn status(&self, key: &[u8]) -> Result<tairlock::LockSnapshot, Error> {
+        self.executor.block_on(self.client.status(key))
+    }
+
+    fn force_release_holder(&self, key: &[u8], holder: &Holder) -> Result<bool, Error> {
+        self.executor.block_on(self.client.force_release_holder(key, holder))
+    }
+
     fn force_release(&self, key: &[u8]) -> Result<Option<Holder>, Error> {
         self.executor.block_on(self.client.force_release(key))
     }

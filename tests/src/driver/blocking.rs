@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use tairlock::{
-    Codec, DetachedLease, Error, FencedSnapshot, Holder, Holders, Leader, Leadership, Lease, Leases, ReleaseOutcome, Snapshot, Term, WaitMode, doctor::Report,
+    Codec, DetachedLease, Error, FencedSnapshot, Holder, Holders, Leader, Leadership, Lease,
+    Leases, ReleaseOutcome, Snapshot, Term, WaitMode, doctor::Report,
 };
 use tairlock_sync::{Client, LockGuard, LockGuards, TermGuard, Versioned, WriteGuard};
 
 use super::{
-    Config, Driver, ElectionOptions, LockOptions, Part, TestClient, TestGuard, TestGuards, TestTerm, Value, ValueOptions,
+    Config, Driver, ElectionOptions, LockOptions, Part, TestClient, TestGuard, TestGuards,
+    TestTerm, Value, ValueOptions,
     election::election_with,
     permits::{Wrap as _, guard, lock_of, permits},
     values::{value, with_options},
@@ -39,9 +41,9 @@ impl Driver for BlockingDriver {
         if let Some(limit) = config.connect {
             builder = builder.connect_timeout(limit);
         }
-if let Some(retention) = config.fence_retention {
-builder = builder.fence_retention(retention);
-}
+        if let Some(retention) = config.fence_retention {
+            builder = builder.fence_retention(retention);
+        }
         if let Some(callback) = config.credentials() {
             builder = builder.credentials(callback);
         }
@@ -121,6 +123,14 @@ impl TestClient for BlockingClient {
 
     fn waiters(&self, key: &[u8]) -> Result<u64, Error> {
         self.0.waiters(key)
+    }
+
+    fn status(&self, key: &[u8]) -> Result<tairlock::LockSnapshot, Error> {
+        self.0.status(key)
+    }
+
+    fn force_release_holder(&self, key: &[u8], holder: &Holder) -> Result<bool, Error> {
+        self.0.force_release_holder(key, holder)
     }
 
     fn force_release(&self, key: &[u8]) -> Result<Option<Holder>, Error> {

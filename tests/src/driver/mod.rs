@@ -185,6 +185,12 @@ pub trait TestClient: Send + Sync {
     /// As the driver's `waiters`.
     fn waiters(&self, key: &[u8]) -> Result<u64, Error>;
 
+    /// As the driver's `status`.
+    fn status(&self, key: &[u8]) -> Result<tairlock::LockSnapshot, Error>;
+
+    /// As the driver's `force_release_holder`.
+    fn force_release_holder(&self, key: &[u8], holder: &Holder) -> Result<bool, Error>;
+
     /// As the driver's `force_release`.
     fn force_release(&self, key: &[u8]) -> Result<Option<Holder>, Error>;
 

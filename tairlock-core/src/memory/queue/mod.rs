@@ -12,7 +12,10 @@ use super::{Entry, Health, Store, Value, granted, micros, out_of_memory};
 use crate::{
     BackendError, Key, LockKind, Token, Ttl,
     key::slot::queue_key,
-    op::{EnterMode, QueueEntry, QueueMessage, Response, WaiterId, invalid_queue},
+    op::{
+        EnterMode, MAX_LISTED_WAITERS, QueueEntry, QueueMessage, QueuedWaiter, Response, WaiterId,
+        invalid_queue,
+    },
     time::Timestamp,
 };
 
@@ -99,6 +102,25 @@ impl Store {
             return Err(invalid_queue(&queue_key(key)));
         }
         Ok(Response::Waiters(self.waiters(key, now).map_or(0, |waiters| waiters.len())))
+    }
+
+    /// Executes [`Op::ListWaiters`](crate::op::Op::ListWaiters) at `now`.
+    pub(super) fn list_waiters(
+        &mut self,
+        key: &Key,
+        now: Timestamp,
+    ) -> Result<Response, BackendError> {
+        let count = self.count_waiters(key, now)?.into_waiters()?;
+        let server_time = self.epoch.saturating_add(micros(now));
+        let entries = self.waiters(key, now).into_iter().flat_map(|waiters| waiters.iter());
+        let live = entries.take(MAX_LISTED_WAITERS).filter(|(_, (_, expires))| now <= *expires);
+        let listed = live.map(|(arrival, (entry, _))| QueuedWaiter {
+            token: entry.token.clone(),
+            waited: Duration::from_micros(server_time.saturating_sub(arrival)),
+            permits: entry.token.permits().map_or(1, |permits| permits.count),
+        });
+        let unlisted = count.saturating_sub(MAX_LISTED_WAITERS as u64);
+        Ok(Response::WaiterList { listed: listed.collect(), unlisted })
     }
 
     /// Executes [`Op::Leave`](crate::op::Op::Leave) of a plain lock at `now`.

@@ -34,6 +34,11 @@ impl Waiters {
         self.by_place.values().next()
     }
 
+    /// Returns the waiters in their order, each with its time of arrival.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, &(QueueEntry, Timestamp))> {
+        self.by_place.iter().map(|((arrival, _), waiter)| (*arrival, waiter))
+    }
+
     pub(super) fn is_first(&self, token: &Token) -> bool {
         self.first().is_some_and(|(entry, _)| entry.token == *token)
     }

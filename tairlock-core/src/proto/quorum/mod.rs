@@ -366,6 +366,7 @@ fn refused(op: &Op) -> BackendError {
         | Op::InspectBatch(_)
         | Op::InspectLeader(_)
         | Op::CountWaiters(_)
+        | Op::ListWaiters(_)
         | Op::ForceRelease(_) => {
             "a quorum has no one server to look at; ask each of its servers, by a client of its own"
         }
