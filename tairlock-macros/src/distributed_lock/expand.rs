@@ -182,7 +182,14 @@ fn lock_of_kind(private: &TokenStream, options: &Options, lock: TokenStream) -> 
         let count = &permits.value.0;
         let at = count.span().resolved_at(span);
         let permits = quote_spanned!(at=> #private::Permits::of_semaphore(#count, 1));
-        quote_spanned!(span=> #private::with_permits(#lock, #permits))
+        let lock = quote_spanned!(span=> #private::with_permits(#lock, #permits));
+        match &options.adopt_permits {
+            Some(provided) => {
+                let adopts = &provided.value.0;
+                quote_spanned!(span=> #private::adopt_permits(#lock, #adopts))
+            }
+            None => lock,
+        }
     } else {
         lock
     }

@@ -190,6 +190,11 @@ fn check_kind(options: &Options, errors: &mut Errors) {
         let message = "`mode` makes the lock a read/write lock, and `permits` a semaphore: remove one of them";
         errors.at(permits.span(), message);
     }
+    if let (Some(adopt), None) = (&options.adopt_permits, permits) {
+        let message =
+            "`adopt_permits` is an option of a semaphore: add `permits = 3`, or remove it";
+        errors.at(adopt.name.span(), message);
+    }
     if options.keys.is_some() {
         for name in mode.into_iter().chain(permits) {
             let message = format!(

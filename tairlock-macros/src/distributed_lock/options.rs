@@ -3,8 +3,8 @@
 //! A new option is a row here. Unless it is a setter of `Lock`, it is also used in `expand.rs`.
 
 use super::values::{
-    ConfirmOption, Flag, Keys, Lease, MaxHold, MinHold, Mode, OnBusy, OnLost, PermitCount,
-    PollInterval, Ttl, Wait, When,
+    AdoptPermits, ConfirmOption, Flag, Keys, Lease, MaxHold, MinHold, Mode, OnBusy, OnLost,
+    PermitCount, PollInterval, Ttl, Wait, When,
 };
 use crate::syntax::{
     key_template::Key,
@@ -19,6 +19,7 @@ option_table! {
     "keys"      keys:      Keys,          "keys = [\"from:{from}\", \"to:{to}\"]", ["locks", "multi", "resources"];
     "mode"      mode:      Mode,          "mode = read",                           ["read", "write", "shared", "exclusive", "rw", "access"];
     "permits"   permits:   PermitCount,   "permits = 3",                           ["semaphore", "permit", "concurrency", "max_concurrent", "parallel"];
+    "adopt_permits" adopt_permits: AdoptPermits, "adopt_permits = true",           ["adopt", "accept_permits"];
     "ttl"       ttl:       Ttl,           "ttl = 5",                               ["lease_time", "expire", "expiry", "expires", "duration", "px", "ex"];
     "wait"      wait:      Wait,          "wait = \"500ms\"",                      ["timeout", "wait_time", "acquire_timeout", "max_wait"];
     "renew"     renew:     Flag,          "renew = false",                         ["renewal", "extend", "watchdog", "keep_alive"];

@@ -163,6 +163,19 @@ impl OptionValue for Mode {
     }
 }
 
+/// `adopt_permits`: a flag of a semaphore, for which `Lock` has no setter.
+pub(crate) struct AdoptPermits(pub(crate) Expr);
+
+impl OptionValue for AdoptPermits {
+    fn parse(input: ParseStream<'_>) -> Result<Self> {
+        input.parse().map(Self)
+    }
+
+    fn user_tokens(&self) -> TokenStream {
+        self.0.to_token_stream()
+    }
+}
+
 /// `permits`: the number of permits of a semaphore, of which the call takes one.
 pub(crate) struct PermitCount(pub(crate) Expr);
 

@@ -30,7 +30,7 @@ use tairlock_core::macro_support::key::AttributeKey;
 pub use self::{
     hold::hold,
     once::*,
-    permits::{Permits, with_permits},
+    permits::{Permits, adopt_permits, with_permits},
     retry::*,
 };
 pub use crate::once::{

@@ -9,3 +9,8 @@ use crate::Lock;
 pub fn with_permits(lock: Lock, permits: Permits) -> Lock {
     lock.with_permits(permits)
 }
+
+/// Returns `lock` as one that accepts the number of permits of a semaphore in use, if it `adopts`.
+pub fn adopt_permits(lock: Lock, adopts: bool) -> Lock {
+    lock.adopt_permits(adopts)
+}

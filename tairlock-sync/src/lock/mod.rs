@@ -108,6 +108,11 @@ impl Lock {
         self.set(|options| Ok(options.with_permits(permits)))
     }
 
+    /// Makes this part of a semaphore accept the number of permits that the server has.
+    pub(crate) fn adopt_permits(self, adopts_permits: bool) -> Self {
+        self.set(|options| Ok(LockOptions { adopts_permits, ..options }))
+    }
+
     /// Returns the options of a lock of `client`.
     pub(crate) fn options_of(self, client: &Arc<Inner>) -> Result<LockOptions, Error> {
         let (own, options) = (self.client?, self.request?);

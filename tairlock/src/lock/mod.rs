@@ -116,6 +116,11 @@ impl Lock {
         self.set(|options| Ok(options.with_permits(permits)))
     }
 
+    /// Makes this part of a semaphore accept the number of permits that the server has.
+    pub(crate) fn adopt_permits(self, adopts_permits: bool) -> Self {
+        self.set(|options| Ok(LockOptions { adopts_permits, ..options }))
+    }
+
     /// Limits how long the lock is held, unless the caller has set a limit.
     pub(crate) fn max_hold_or(self, limit: Duration) -> Self {
         self.set(|options| Ok(options.max_hold_or(limit)))

@@ -58,6 +58,20 @@ async fn calls_above_the_permits_are_skipped() {
     assert_eq!(call(2, true, &alone).await, Some(7));
 }
 
+#[tokio::test]
+async fn call_adopts_the_permits_of_a_semaphore_in_use() {
+    #[distributed_lock(key = "p:adopt", permits = 5, adopt_permits = adopts, wait = 0, using = client())]
+    async fn call(adopts: bool) -> Result<(), Error> {
+        Ok(())
+    }
+    let semaphore = || client().semaphore("p:adopt", 2);
+    let _first = semaphore().acquire().await.unwrap();
+    assert!(matches!(call(false).await, Err(Error::OtherKind { .. })));
+    call(true).await.unwrap();
+    let _second = semaphore().acquire().await.unwrap();
+    assert!(matches!(call(true).await, Err(Error::Busy { .. })), "the limit is still 2");
+}
+
 #[test]
 fn blocking_calls_share_a_lock() {
     use tairlock_sync::{Error, distributed_lock};

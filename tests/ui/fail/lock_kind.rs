@@ -37,4 +37,9 @@ async fn synonym() -> Result<(), Error> {
     Ok(())
 }
 
+#[distributed_lock(key = "a", adopt_permits = true)]
+async fn adopts_without_permits() -> Result<(), Error> {
+    Ok(())
+}
+
 fn main() {}
