@@ -25,7 +25,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// again when they move up, so that idle waiters cost the server no more than these.
 const ACTIVE_WAITERS: usize = 8;
 
-/// The number of waiters for permits among which a grant looks for resting ones.
+/// The number of callers, from the first one on, among which a resting waiter or a holder is looked for.
 const MAX_SEARCHED: usize = 256;
 
 /// The place of a waiter among those of its client in the server's queue.
@@ -129,18 +129,41 @@ impl KeyQueue {
 
     /// Removes a caller, and wakes the one that must act in its place.
     pub(super) fn leave(&mut self, number: u64, wakeups: &mut Wakeups) {
-        let Some(caller) = self.callers.remove(&number) else { return };
-        self.watchers.remove(&number);
-        caller.waiter.inspect(|waiter| _ = self.by_waiter.remove(waiter));
-        caller.arrival.inspect(|&arrival| _ = self.for_permits.remove(&(arrival, number)));
+        let Some(caller) = self.remove(number) else { return };
         if caller.role == Role::Independent {
+            let ahead = caller.arrival.map(|arrival| self.for_permits.range(..(arrival, number)));
+            if ahead.is_some_and(|mut ahead| ahead.nth(ACTIVE_WAITERS - 1).is_none()) {
+                self.wake_resting(1, Timestamp::NEVER, wakeups);
+            }
             return;
+        }
+        // A holder can keep this queue for hours. A later caller must not enter with the time of those that gave up.
+        let is_in_line = |caller: &Caller| matches!(caller.role, Role::Behind(_) | Role::Head);
+        if self.arrival.is_some() && !self.callers.values().any(|caller| is_in_line(caller)) {
+            self.arrival = None;
         }
         match (caller.role, self.first_in_line()) {
             (_, Some(next)) if matches!(next.role, Role::Behind(_)) => wakeups.hint(&next.signal),
             (Role::Holder(_), Some(next)) if next.role == Role::Head => wakeups.hint(&next.signal),
             _ => {}
         }
+    }
+
+    fn remove(&mut self, number: u64) -> Option<Box<Caller>> {
+        let caller = self.callers.remove(&number)?;
+        self.watchers.remove(&number);
+        caller.waiter.inspect(|waiter| _ = self.by_waiter.remove(waiter));
+        caller.arrival.inspect(|&arrival| _ = self.for_permits.remove(&(arrival, number)));
+        Some(caller)
+    }
+
+    /// Returns whether a caller of the line holds the lock. The search ends at the first one that has not asked the server.
+    pub(super) fn has_holder(&self) -> bool {
+        let roles = self.callers.values().map(|caller| caller.role);
+        roles
+            .take_while(|role| !matches!(role, Role::Behind(_)))
+            .take(MAX_SEARCHED)
+            .any(|role| matches!(role, Role::Holder(_)))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -278,7 +301,7 @@ impl KeyQueue {
     fn wake_resting(&mut self, mut count: usize, now: Timestamp, wakeups: &mut Wakeups) {
         for (_, number) in self.for_permits.iter().take(MAX_SEARCHED) {
             let Some(caller) = self.callers.get_mut(number) else { continue };
-            if count > 0 && caller.rests_from <= now {
+            if count > 0 && caller.rests_from != Timestamp::NEVER && caller.rests_from <= now {
                 (caller.rests_from, count) = (Timestamp::NEVER, count - 1);
                 wakeups.hint(&caller.signal);
             }
@@ -309,7 +332,7 @@ impl KeyQueue {
             return;
         }
         let has_waited = caller.arrival.is_some();
-        self.leave(number, wakeups);
+        self.remove(number);
         if has_waited {
             // More permits may be free. As each of these wakes further ones, a thousand readers are in after ten round trips.
             self.wake_resting(2, now, wakeups);

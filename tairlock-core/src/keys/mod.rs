@@ -30,6 +30,7 @@ use self::{
     subscriptions::Subscriptions,
 };
 pub(crate) use self::{
+    history::KeyHistory,
     key_queue::{LineOutcome, Rank},
     stakes::Withdrawn,
     ticket::{NextStep, Start, Turn},

@@ -118,6 +118,41 @@ fn outcome_is_that_of_the_last_request() {
 }
 
 #[test]
+fn time_of_arrival_ends_with_the_last_caller_in_the_line() {
+    let keys = Arc::default();
+    let _keeps_the_queue = Ticket::new(&keys, &LockOptions::new(key()).with_permits(Permits::READ));
+    let arrival_of = |ticket: &Ticket| match ticket.turn(None, at(0)) {
+        Turn::Head(start) => start.arrival,
+        other => panic!("{other:?}"),
+    };
+    let [first, second] = line(&keys);
+    first.record_queued(77, at(0));
+    drop(first);
+    assert_eq!(arrival_of(&second), Some(77));
+    drop(second);
+    assert_eq!(arrival_of(&Ticket::new(&keys, &LockOptions::new(key()))), None);
+}
+
+#[test]
+fn resting_waiter_for_permits_is_woken_when_an_active_one_gives_up() {
+    let keys = Arc::<Keys>::default();
+    keys.set_channel(Some(PubSubChannel { name: b"c".as_slice().into(), is_sharded: false }));
+    let options = LockOptions::new(key()).with_permits(Permits::READ);
+    let mut tickets: Vec<_> = (0..11).map(|_| Ticket::new(&keys, &options)).collect();
+    for ticket in &tickets {
+        let rests = ticket.record_queued(77, at(0)) == Rank::Resting;
+        let (due, rests_from) = (at(1_000), if rests { at(1_250) } else { Timestamp::NEVER });
+        let step = NextStep { due, is_in_flight: false, watches: false, rests_from, stake: None };
+        assert!(ticket.record_step(&token("t"), &step));
+    }
+    let hinted = |tickets: &[Ticket]| tickets.iter().position(|it| it.take_news().is_hinted);
+    tickets.pop();
+    assert_eq!(hinted(&tickets), None, "nobody has moved up");
+    tickets.remove(0);
+    assert_eq!(hinted(&tickets), Some(7));
+}
+
+#[test]
 fn close_wakes_every_caller() {
     let keys = Arc::default();
     let tickets: [_; 3] = line(&keys);

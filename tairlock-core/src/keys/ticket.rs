@@ -204,8 +204,12 @@ impl Ticket {
     /// Records that the lock is held by another, or `error` if that is the reason. Returns whether the server has queues.
     pub(crate) fn record_busy(&self, error: Option<&BackendError>, now: Timestamp) -> bool {
         self.change(|table, _, _| {
-            self.queue(table).record_outcome(error);
-            table.histories.entry(&self.key).record_busy(now);
+            let queue = self.queue(table);
+            queue.record_outcome(error);
+            // A lock that this client holds itself was no turn for another one.
+            if !queue.has_holder() {
+                table.histories.entry(&self.key).record_busy(now);
+            }
             table.subscriptions.has_queues(now)
         })
     }
@@ -223,6 +227,10 @@ impl Ticket {
 
     pub(crate) fn rank(&self, now: Timestamp) -> Rank {
         self.change(|table, number, _| self.queue(table).rank(number, now))
+    }
+
+    pub(crate) fn history(&self) -> KeyHistory {
+        self.change(|table, _, _| table.histories.get(&self.key))
     }
 
     pub(crate) fn record_error(&self, error: &BackendError) {

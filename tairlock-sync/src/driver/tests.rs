@@ -164,8 +164,8 @@ fn waiters_are_served_in_arrival_order() {
                 order.lock().unwrap().push(nth);
                 drop(guard);
             });
-            let enqueued = || client.inner().state.queue.len(&key);
-            eventually("enqueued", || enqueued() == nth + 2);
+            let enqueued = || client.inner().state.keys.waiting(&key);
+            eventually("enqueued", || enqueued() == nth + 1);
         }
         drop(first);
     });
@@ -271,7 +271,7 @@ fn closed_client_releases_all_and_grants_no_lock() {
         let lock = client.lock("0").wait(LONG);
         move || lock.acquire()
     });
-    eventually("enqueued", || client.inner().state.queue.len(&Key::new("0").unwrap()) == 2);
+    eventually("enqueued", || client.inner().state.keys.waiting(&Key::new("0").unwrap()) == 1);
 
     assert!(client.close());
     assert!(matches!(waiter.join().unwrap(), Err(Error::Closed)), "granted after the end");

@@ -16,6 +16,7 @@ pub(super) struct Limits {
     deadline: Option<Timestamp>,
     /// The end of the last request; `None` before the first attempt.
     ends_at: Option<Timestamp>,
+    /// Whether the next attempt shares `ends_at` with the one before. Otherwise retries could put off the end for ever.
     is_end_fixed: bool,
     /// The timeout of a reply, which is at most a third of the TTL.
     timeout: Duration,

@@ -1,18 +1,30 @@
 //! [`Acquire`]: the state machine of one lock acquisition, from the client's line to the grant.
 //!
-//! **Only the reply to a command that gave the key the caller's whole TTL grants the lock**, and the lease counts from the moment
-//! at which that command was sent. A release merely *offers* the lock: it stores the first waiter's token for about 250 ms. The
-//! waiter's next *enter* finds its token, and so *claims* the lock. `wait.rs` and `queue.rs` say when that is sent; no timing there affects
-//! safety.
-//!
 //! ```text
-//! New ─▶ Behind ─▶ Waiting ◀──▶ Attempting ─▶ Done
-//!           │         ▲             │ a late grant, or the deadline in the queue
-//!           ▼         │             ▼
-//!          Done       └──── RollingBack ◀─ RollbackDue
+//!  New ──▶ Behind ──▶ Waiting ◀──▶ Attempting ──▶ Done
+//!   └─────────────────▶ ▲              │ a late grant, or the deadline in the queue
+//!                       │              ▼
+//!                  RollingBack ◀── RollbackDue
 //! ```
 //!
-//! `Behind` is the wait for other callers of the client. It ends with their lease, or with the turn to ask the server.
+//! `Behind` is the wait for other callers of the client. It ends with their lease, or with the turn to ask the server. The deadline
+//! and `close` lead to `Done` from every state.
+//!
+//! # When a caller asks
+//!
+//! Its first attempt is a plain one. If the lock is busy, it sends *enter*, which stores an entry in the server's queue. It repeats
+//! that after each hint, at the times that `queue.rs` lists, and at its deadline. Where it has no queue, it repeats the plain
+//! attempt at the times of `wait.rs`.
+//!
+//! # Why any of these times is safe
+//!
+//! **Only the reply to a command that gave the key the caller's whole TTL grants the lock**, and the lease counts from the moment
+//! at which that command was sent. A release merely *offers* the lock: it stores the first waiter's token for about 250 ms. The
+//! waiter's next *enter* finds its token, and so *claims* the lock. Two grants rest on an earlier command, and count from that one:
+//! the lease that the holder ahead leaves to the caller, and the key of an attempt whose reply was lost.
+//!
+//! A future may stop being polled. So before each step the caller records when it acts again, and which token the server may have.
+//! If it is overdue, the lease manager *withdraws* that token and releases it, and no reply to it grants anything.
 
 mod limits;
 mod outage;
@@ -248,6 +260,10 @@ impl Acquire {
     }
 
     fn wait_or_ask(&mut self, now: Timestamp) -> Option<AcquireStep> {
+        // Not only the first attempt leaves a gap: a caller that has passed a long holder of its own client is waiting already.
+        if self.has_waited && now >= self.due() {
+            self.wait.leave_gap(|| self.ticket.history(), self.has_queues, now);
+        }
         if now >= self.due() {
             return self.attempt(now);
         }
@@ -420,6 +436,10 @@ impl Acquire {
         self.tokens.record_stored(self.wait.is_queued());
         let valid_until = sent + self.request.terms.ttl.validity();
         if now >= valid_until {
+            // A caller that was not polled in time begins again: the server is not to blame.
+            if !self.record_step(now, None, now) {
+                return;
+            }
             let text =
                 "the grant came after its lease had run out; the ttl is too short for this server";
             let error = BackendError::ambiguous(BackendErrorKind::Timeout, text);
@@ -428,7 +448,8 @@ impl Acquire {
             return;
         }
         let token = self.tokens.current().clone();
-        if !self.ticket.take_grant(&token, !self.wait.may_queue(self.has_queues), now) {
+        let has_polled = !self.wait.may_queue(self.has_queues);
+        if !self.ticket.take_grant(&token, has_polled, now) {
             return self.begin_again(now);
         }
         let was_queued = self.tokens.was_queued();
@@ -491,13 +512,18 @@ impl Acquire {
             self.ticket.refuse_queues(now + REFUSED_PAUSE);
             self.has_queues = false;
         }
+        let may_hold_lock = self.tokens.ambiguous_since().is_some();
         // A script may be refused a command after it has stored the entry. A release would offer the lock to this token, and a
         // plain attempt would take that offer for a whole lease.
         if is_refusal(&error) {
             self.tokens.record_ambiguous(true, sent);
         }
-        if self.tokens.was_queued() {
-            self.tokens.replace();
+        match (self.tokens.was_queued(), may_hold_lock) {
+            (true, true) => {
+                self.tokens.replace_blocking(now + self.request.terms.ttl.as_duration());
+            }
+            (true, false) => self.tokens.replace(),
+            (false, _) => {}
         }
         self.wait.leave_queue();
         self.error = Some(error);

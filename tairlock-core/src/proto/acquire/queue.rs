@@ -4,6 +4,9 @@
 //! - once a second, which keeps its entry alive and makes up for a lost hint;
 //! - when the lease or the offer that it saw ends, because nothing announces that;
 //! - after pauses of 1 to 100 ms if nothing would tell it of its turn. They begin again when its position changes.
+//!
+//! A client may have a thousand waiters for permits, so they have a [`Rank`] among each other: the first one polls, a few refresh
+//! their entries, and the others *rest* until they move up. The only waiter for a plain lock is always the first.
 
 use std::time::Duration;
 
@@ -167,6 +170,7 @@ impl QueueWaiter {
     /// Returns the time from which an offer would be lost on this waiter, unless another caller of its client wakes it.
     pub(super) fn rests_from(&self) -> Timestamp {
         match self.rank() {
+            // From the start: it neither polls nor gets a hint.
             Some(Rank::Active | Rank::Resting) if !self.has_hints => Timestamp::default(),
             Some(Rank::Resting) => self.alive_until,
             _ => Timestamp::NEVER,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::queue::{EXPIRY_SLACK, LONGEST_PAUSE, QueueWaiter};
 use crate::{
     BackendError, Ttl,
-    keys::{Rank, Start},
+    keys::{KeyHistory, Rank, Start},
     op::{REFRESH_INTERVAL, Response},
     options::LockOptions,
     proto::{Backoff, RequestId, key_watch::KeyWatch},
@@ -71,11 +71,22 @@ impl Wait {
         let Start { has_queues, arrival, history } = *start;
         self.way = Way::Poll(Poller { arrival });
         self.due = now;
-        if !self.may_queue(has_queues) && self.watches_while_polling() {
-            let jitter = self.pauses.around(Duration::from_millis(1));
-            self.due = now.max(history.gap_until(has_queues, jitter, now));
-        } else if arrival.is_some() || history.is_contended(now) {
+        self.leave_gap(|| history, has_queues, now);
+        if arrival.is_some() || history.is_contended(now) {
             self.choose(has_queues, Duration::ZERO);
+        }
+    }
+
+    /// Puts off an attempt outside the queue, so that other clients find the lock free after this client's release.
+    pub(super) fn leave_gap(
+        &mut self,
+        history: impl FnOnce() -> KeyHistory,
+        has_queues: bool,
+        now: Timestamp,
+    ) {
+        if !self.is_queued() && !self.may_queue(has_queues) && self.watches_while_polling() {
+            let jitter = self.pauses.around(Duration::from_millis(1));
+            self.due = self.due.max(history().gap_until(has_queues, jitter, now));
         }
     }
 
@@ -174,7 +185,7 @@ impl Wait {
         }
     }
 
-    /// Takes the reply "queued" to *enter*.
+    /// Takes the reply "queued" to *enter*. `holder_ttl` is `None` if the key never expires, and zero if there is no key.
     pub(super) fn on_queued(
         &mut self,
         (position, rank): (u64, Rank),
@@ -184,6 +195,7 @@ impl Wait {
     ) {
         let Way::Queue(waiter) = &mut self.way else { return };
         self.never_expires = holder_ttl.is_none();
+        // The attempt has cleared `due`, so only a hint can have set it. That hint may be for an offer.
         let is_hinted = self.due != Timestamp::NEVER;
         waiter.set_place(
             position,

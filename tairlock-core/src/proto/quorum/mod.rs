@@ -350,7 +350,7 @@ impl StateMachine for QuorumRequest {
 
 fn refused(op: &Op) -> BackendError {
     let text = match op {
-        Op::Acquire { .. } | Op::Resize { .. } => {
+        Op::Acquire { .. } | Op::Enter(_) | Op::Resize { .. } => {
             "a quorum has plain locks only: its servers know nothing of each other's readers and permits; use one \
              server or a cluster"
         }

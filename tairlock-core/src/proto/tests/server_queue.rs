@@ -218,6 +218,20 @@ fn waiter_asks_when_the_lease_or_offer_that_it_saw_ends() {
     assert_eq!(run(&mut machine, at(0), |_| replies.pop().unwrap()).unwrap_err(), at(252));
 }
 
+/// The holder has released the lock to an absent waiter between *enter* and the read. No invalidation reports that.
+#[test]
+fn waiter_asks_at_the_end_that_its_read_has_seen() {
+    let mut machine = waiter(&request(30_000, 60_000), at(0));
+    let mut replies = vec![Ok(queued(1, Some(ms(HOUR)))), Ok(Response::Busy)];
+    let read_at = run(&mut machine, at(0), |_| replies.pop().unwrap()).unwrap_err();
+    let Step::Send { id, channel: Channel::Tracking, .. } = machine.poll(read_at) else {
+        panic!("a read")
+    };
+    let read = Event::Reply(id, Ok(Response::Ttl(Some(ms(250)))));
+    let step = machine.advance(Some(read), read_at);
+    assert!(matches!(step, Step::Wait(until) if until == read_at + ms(252)), "{step:?}");
+}
+
 #[test]
 fn min_hold_of_the_holder_is_awaited() {
     let mut of = Enqueued::new(&request(30_000, 60_000));

@@ -88,6 +88,21 @@ fn loop_leaves_gaps_only_where_nobody_can_queue() {
     }
 }
 
+/// Otherwise two tasks of one client keep the lock of a quorum between them.
+#[test]
+fn caller_that_has_passed_its_own_holder_leaves_the_gap_too() {
+    let (keys, options) = (Arc::default(), request(30_000, 60_000));
+    let holder = holders_ticket(&keys, "k");
+    let mut next = caller(&keys, &options, "next", at(0));
+    let mut now = at(0);
+    while now < at(2_000) {
+        now = run(&mut next, now, |_| Ok(Response::Busy)).unwrap_err();
+    }
+    holder.end_hold(None, now);
+    drop(holder);
+    assert_eq!(run(&mut next, now, |_| Ok(Response::Granted)).err(), Some(now + ms(150)));
+}
+
 #[test]
 fn poller_that_watches_the_key_sleeps_until_it_changes() {
     let keys = Arc::default();

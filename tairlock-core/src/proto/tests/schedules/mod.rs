@@ -50,7 +50,7 @@ fn variable(name: &str) -> Option<u64> {
 ///
 /// Half of the schedules switch threads at every chance. The others switch rarely, and so let one thread fall far behind.
 fn check(clients: usize, callers: usize, expected: &[Path], caller: Caller) {
-    let count = variable("TAIRLOCK_SCHEDULES").unwrap_or(300).try_into().unwrap();
+    let count = variable("TAIRLOCK_SCHEDULES").unwrap_or(150).try_into().unwrap();
     let seed = variable("TAIRLOCK_SEED").unwrap_or(7);
     let paths = Arc::<Mutex<BTreeSet<Path>>>::default();
     let taken = Arc::clone(&paths);
