@@ -10,18 +10,31 @@ use tairlock_tests::{
     test_server::TestServer,
 };
 
+const SMOL_SERVERS: [&str; 5] = [
+    "memory",
+    "redis 7.0 resp3",
+    "cluster of redis 7.0",
+    "sentinels of redis 7.0",
+    "quorum of redis 7.0",
+];
+
 #[expect(clippy::print_stderr, reason = "a server that is left out must not go unnoticed")]
 fn main() -> ExitCode {
     let mut arguments = Arguments::from_args();
     // Cases wait for servers and for time, not for a core.
     arguments.test_threads.get_or_insert(8);
     let drivers = driver::all();
+    let is_full = std::env::var_os("TAIRLOCK_FULL").is_some();
     let mut trials = Vec::new();
     for (server, test_server) in targets::test_servers() {
         let test_server = Arc::new(test_server);
-        // async-std's client is smol's, with another executor: one server is enough.
-        let runs_on =
-            |driver: &str| driver != "async-std" || ["memory", "redis 7.0"].contains(&server);
+        // The async runtimes share all code above their sockets and timers. So tokio runs on every server, and the others
+        // on one of each shape.
+        let runs_on = |driver: &str| match driver {
+            "async-std" => is_full || ["memory", "redis 7.0"].contains(&server),
+            "smol" => is_full || SMOL_SERVERS.contains(&server),
+            _ => true,
+        };
         for driver in drivers.iter().filter(|driver| runs_on(driver.name())) {
             trials.extend(trials_of(server, &test_server, driver, |_| None));
         }
