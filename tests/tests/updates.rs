@@ -7,12 +7,13 @@ use std::{
         atomic::{AtomicU64, Ordering},
     },
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use tairlock::Error;
 use tairlock_tests::{
-    HANG_TIMEOUT, Proxy, Server, binaries::Binary, program::Program, proxy::Fault, server::Builder,
+    HANG_TIMEOUT, Proxy, Server, binaries::Binary, program::Program, proxy::Fault,
+    real_time::wait_until, server::Builder,
 };
 
 /// Both formats of values.
@@ -107,23 +108,23 @@ mod blocking {
     }
 }
 
-/// Asserts that 20 updates in a loop send a write each, and a read only if the thread was held up between two of them.
+/// Asserts that a loop of updates comes to one that sends its write alone. A copy serves for 2 ms, which a busy machine often
+/// misses; `macros/optimistic_retry/two_clients.rs` has the exact count, on a clock that stands still.
 fn loop_skips_reads(form: &str, proxy: &Proxy, mut add: impl FnMut(&str) -> Result<u64, Error>) {
-    let began = Instant::now();
     // Every script is loaded, and the value exists.
     for key in ["warm", "warm", "n"] {
         add(key).expect("added");
     }
-    proxy.clear();
-    for round in 1..=20 {
-        assert_eq!(add("n").expect("added"), 1 + round);
-    }
-    let (pings, texts): (Vec<_>, Vec<_>) =
-        proxy.texts().into_iter().partition(|text| text == "PING");
-    // An async connection may send a PING after 50 ms without a reply.
-    assert!(pings.len() as u128 * 50 <= began.elapsed().as_millis(), "{form}: {pings:?}");
-    // `macros/optimistic_retry/two_clients.rs` has the exact count, on a clock that stands still.
-    assert!((20..40).contains(&texts.len()), "{form}: {texts:?}");
+    let mut expected = 1;
+    wait_until(&format!("{form}: an update without a read"), || {
+        proxy.clear();
+        expected += 1;
+        assert_eq!(add("n").expect("added"), expected, "{form}");
+        // An async connection may send a PING after 50 ms without a reply.
+        let texts: Vec<_> = proxy.texts().into_iter().filter(|text| text != "PING").collect();
+        assert!(matches!(texts.len(), 1 | 2), "{form}: {texts:?}");
+        texts.len() == 1
+    });
 }
 
 #[test]

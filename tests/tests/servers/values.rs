@@ -144,9 +144,12 @@ fn conflicting_update_retries_without_reading(driver: &dyn Driver) {
         let proxy = Proxy::start(server.addr()).expect("a proxy");
         let value = warmed_up(&*client_at(driver, proxy.url()));
         let other = client_at(driver, server.url()).value(&ValueOptions::new("k"));
-        proxy.clear();
         let mut seen = Vec::new();
         let lose_three_times = &mut |bytes: &mut Vec<u8>| {
+            if seen.is_empty() {
+                // The first attempt may have begun with a read, or on the copy of the warm-up.
+                proxy.clear();
+            }
             seen.push(number(bytes));
             if seen.len() <= 3 {
                 // On a thread of its own: this one may be a runtime's.
@@ -157,7 +160,7 @@ fn conflicting_update_retries_without_reading(driver: &dyn Driver) {
         };
         value.update(lose_three_times).expect("update");
         assert_eq!(seen, [0, 1, 2, 3], "{form}");
-        assert_eq!(sent(driver, &proxy).len(), 1 + 4, "{form}: {:?}", proxy.texts());
+        assert_eq!(sent(driver, &proxy).len(), 4, "{form}: {:?}", proxy.texts());
         assert_eq!(number(&read_existing(&*value).value), 4, "{form}");
     }
 }
