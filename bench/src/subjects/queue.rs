@@ -8,7 +8,7 @@ use redis::{AsyncConnectionConfig, Cmd, PushInfo, Value, aio::MultiplexedConnect
 use tairlock_core::{
     Key, Permits, Token, Ttl,
     dialect::{Capabilities, Exchange},
-    op::{Op, PubSubChannel, QueueEntry},
+    op::{EnterMode, Op, PubSubChannel, QueueEntry},
     redis::command,
 };
 use tokio::sync::{Mutex, mpsc};
@@ -82,6 +82,9 @@ impl Client for Queue {
     }
 }
 
+/// The reply of *leave* that has only deleted the key. A second one makes the offer.
+const RELEASED_WITH_GAP: i64 = 4;
+
 /// The same client with the scripts of tairlock. Its commands are encoded once, so the difference is the server's work.
 pub(super) struct OwnScripts {
     queue: Queue,
@@ -100,7 +103,8 @@ impl OwnScripts {
         let (key, token) = (Key::new(key)?, Token::from_bytes(channel).with_permits(permits));
         let channel = PubSubChannel { name: channel.as_bytes().into(), is_sharded: false };
         let entry = QueueEntry::without_queue(&key, &token, Ttl::new(*ttl)?, None);
-        Ok([Op::Enter(QueueEntry { channel, ..entry }), Op::Leave { key, token, retain: None }])
+        let entry = QueueEntry { mode: EnterMode::Join(None), channel: Some(channel), ..entry };
+        Ok([Op::Enter(entry), Op::Leave { key, token, retain: None }])
     }
 }
 
@@ -133,21 +137,19 @@ impl Client for OwnScripts {
         }
         let ([enter, leave], mut connection) =
             (self.commands.wait(), self.queue.connection.clone());
-        let is_queued = |reply| matches!(reply, Value::Array(parts) if parts.len() == 3);
+        let is_queued = |reply| matches!(reply, Value::Array(parts) if parts.len() == 4);
         let mut messages = self.queue.messages.lock().await;
-        // The token is used again. A hand-over that a reply has already reported must not count for this call.
+        // A hint for the last call would cost this one a command.
         while messages.try_recv().is_ok() {}
         while is_queued(enter.query_async(&mut connection).await?) {
-            let message = messages.recv().await;
-            // The other message asks the waiter to enter again.
-            let text = message.as_ref().and_then(|message| message.data.last());
-            if matches!(text, Some(Value::BulkString(text)) if text.starts_with(b"granted")) {
-                break;
-            }
+            messages.recv().await;
         }
         section.run().await?;
         let left: i64 = leave.query_async(&mut connection).await?;
         ensure!(left > 0, "the lock was lost");
+        if left == RELEASED_WITH_GAP {
+            leave.exec_async(&mut connection).await?;
+        }
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use tairlock::{Key, Token, Ttl};
 use tairlock_core::{
     dialect::{Batch, Capabilities, Exchange},
-    op::{Op, PubSubChannel, QueueEntry, Response},
+    op::{EnterMode, Op, PubSubChannel, QueueEntry, Response},
     redis::pipeline,
 };
 use tairlock_tests::{Server, exchange::send};
@@ -20,9 +20,10 @@ pub(crate) fn release(server: &Server) -> Outcome<()> {
         // Nobody subscribes to the channel.
         let channel = PubSubChannel::generate();
         let entry = QueueEntry::without_queue(&key, &token(number), Ttl::DEFAULT, None);
-        Op::Enter(QueueEntry { channel, ..entry })
+        Op::Enter(QueueEntry { mode: EnterMode::Join(None), channel: Some(channel), ..entry })
     };
-    for count in [100, 1_000, 10_000] {
+    // A script removes 1,000 at most.
+    for count in [100, 1_000] {
         let mut times: Vec<Duration> = Vec::new();
         for _ in 0..9 {
             assert_eq!(send(&mut cli, &enter(0))?, Response::Granted);
