@@ -106,8 +106,9 @@ fn key_of_another_kind_grants_and_renews_nothing() {
 fn foreign_queue_fails_only_waiters_for_permits() {
     let mut store = Store::new();
     store.put_foreign(queue_key(&key()));
-    assert_eq!(reply(&mut store, &enter(&permit("a")), 0), Err(BackendErrorKind::Config));
-    assert_eq!(reply(&mut store, &acquire(&permit("a"), TTL), 0), Ok(Response::Granted));
+    let [first, second] = ["a", "b"].map(|name| token(name).with_permits(Some(Permits::WRITE)));
+    assert_eq!(reply(&mut store, &enter(&first), 0), Ok(Response::Granted));
+    assert_eq!(reply(&mut store, &enter(&second), 0), Err(BackendErrorKind::Config));
 }
 
 #[test]

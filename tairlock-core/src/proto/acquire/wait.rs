@@ -230,7 +230,12 @@ impl Wait {
 
     pub(super) fn on_invalidation(&mut self, now: Timestamp) {
         if self.poll_interval.is_none() {
-            let pause = if self.watch.on_invalidation(now) { Duration::ZERO } else { self.pause() };
+            let pause = match self.watch.on_invalidation(now) {
+                true => Duration::ZERO,
+                // Its turn is announced by a hint.
+                false if self.is_queued() => LONGEST_PAUSE,
+                false => self.pause(),
+            };
             self.ask_at(now + pause);
         }
     }
