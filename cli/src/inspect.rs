@@ -49,9 +49,7 @@ pub(crate) async fn query(
         statuses.iter().flatten().any(|status| status.kind().is_some())
     };
     let literal = statuses(typed.as_encoded_bytes().to_vec()).await;
-    let needs_escapes = |key: &Vec<u8>| *key != literal.0 && shown(key).as_bytes() != key;
-    let printed = typed.to_str().and_then(unescape).filter(needs_escapes);
-    if let Some(key) = printed.filter(|_| !is_held(&literal.1)) {
+    if let Some(key) = printed_key(typed).filter(|_| !is_held(&literal.1)) {
         let unescaped = statuses(key).await;
         // After an error, "free" would be a guess.
         if is_held(&unescaped.1) || unescaped.1.iter().any(Result::is_err) {
@@ -59,4 +57,11 @@ pub(crate) async fn query(
         }
     }
     literal
+}
+
+/// Returns the other key that is printed as `typed`, if that has escapes.
+pub(crate) fn printed_key(typed: &OsStr) -> Option<Vec<u8>> {
+    let needs_escapes =
+        |key: &Vec<u8>| key != typed.as_encoded_bytes() && shown(key).as_bytes() != key;
+    typed.to_str().and_then(unescape).filter(needs_escapes)
 }

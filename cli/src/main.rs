@@ -10,6 +10,7 @@ mod bench;
 mod deployment;
 mod doctor;
 mod exit_code;
+mod forget;
 mod inspect;
 mod list;
 mod manual;
@@ -74,6 +75,7 @@ fn execute(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             anyhow::bail!("`run` needs Linux, whose kernel ends the command with its supervisor")
         }
         Command::Doctor => return single()?.block_on(doctor::doctor(target, json)),
+        Command::Forget(forget) => return single()?.block_on(forget::forget(forget, target, json)),
         Command::Inspect(inspect) => single()?.block_on(inspect::inspect(inspect, target, json))?,
         Command::Ls(list) => single()?.block_on(list::list(list, target, json))?,
         Command::Watch(watch) => single()?.block_on(watch::watch(watch, target, json))?,

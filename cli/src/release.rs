@@ -76,7 +76,7 @@ pub(crate) async fn release(
 }
 
 impl<'a> Chosen<'a> {
-    /// Chooses the holder with the ID or label `name`, or else all.
+    /// Chooses the holder with the ID, label or payload `name`, or else all.
     fn new(
         source: &'a Source,
         key: &'a [u8],
@@ -84,8 +84,10 @@ impl<'a> Chosen<'a> {
         name: Option<&str>,
     ) -> anyhow::Result<Self> {
         let is_named = |holder: &&Holder| {
-            let has_label = |name| holder.label().is_some_and(|it| it == name || shown(it) == name);
-            name.is_none_or(|name| holder.id() == name || has_label(name))
+            let mut texts = holder.label().into_iter().chain(holder.payload());
+            name.is_none_or(|name| {
+                holder.id() == name || texts.any(|text| text == name || shown(text) == name)
+            })
         };
         let holders: Vec<_> = status.holders().iter().filter(is_named).cloned().collect();
         if let (Some(name), 2..) = (name, holders.len()) {

@@ -12,7 +12,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::{
     arguments::{TargetArguments, WatchArguments},
-    deployment::connect_sources,
+    deployment::{Deployment, connect_sources},
     inspect::query,
     output::{LockRecord, print, print_json, report_error, without_passwords},
 };
@@ -30,6 +30,14 @@ pub(crate) async fn watch(
     json: bool,
 ) -> anyhow::Result<()> {
     let sources = connect_sources(target).await?;
+    // A server that was away at the start is no source, and may have the lock.
+    let servers = match Deployment::new(target)? {
+        Deployment::Quorum(members) => members.len(),
+        _ => 1,
+    };
+    if arguments.until_free && sources.len() <= servers / 2 {
+        anyhow::bail!("--until-free needs most servers of the quorum, and they cannot be reached");
+    }
     let is_live = !json && io::stdout().is_terminal();
     let mut ticks = interval(arguments.interval.max(Duration::from_millis(10)));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -55,7 +63,7 @@ pub(crate) async fn watch(
                 }
             }
         }
-        let is_known = records.iter().flatten().count() > records.len() / 2;
+        let is_known = records.iter().flatten().count() > servers / 2;
         if arguments.until_free && is_known && !records.iter().flatten().any(LockRecord::is_held) {
             return Ok(());
         }

@@ -21,7 +21,7 @@ const EXIT_CODES: &str = "Exit codes:
     1  `doctor` has found a warning or worse
   122  `run --once`: the outcome of an earlier run is unknown
   123  `run`: the lock was lost, and the command was ended
-  124  `run`: the lock was not free in time
+  124  `run`, `forget`: the lock was not free in time
   125  tairlock itself failed: wrong arguments, or a server that cannot be reached
   126  `run`: the command cannot be executed
   127  `run`: the command was not found
@@ -55,6 +55,8 @@ pub(crate) enum Command {
     Watch(WatchArguments),
     /// Releases a lock that another client holds.
     Release(ReleaseArguments),
+    /// Forgets the result or the unknown outcome of work that runs once, so that it runs again.
+    Forget(ForgetArguments),
     /// Tries each feature, and reports what a crash or a failover of the server can take from its locks.
     Doctor,
     /// Measures locks on this server, beside the bare commands.
@@ -232,13 +234,25 @@ pub(crate) struct ReleaseArguments {
     #[arg(long, required = true)]
     pub(crate) force: bool,
 
-    /// Releases only the holder with this ID or label, as `ls` and `inspect` show them.
+    /// Releases only the holder with this ID, label or payload, as `ls` and `inspect` show them.
     #[arg(long, value_name = "ID")]
     pub(crate) holder: Option<String>,
 
     /// Asks no question.
     #[arg(long, short)]
     pub(crate) yes: bool,
+}
+
+/// The arguments of `forget`.
+#[derive(Args, Debug)]
+pub(crate) struct ForgetArguments {
+    /// The keys of `run --once`, or of a program's `once`.
+    #[arg(required = true, value_name = "KEY")]
+    pub(crate) keys: Vec<OsString>,
+
+    /// How long to wait for a run in progress, whose result is then forgotten.
+    #[arg(long, short, value_name = "TIME", default_value = "0", value_parser = duration)]
+    pub(crate) wait: Duration,
 }
 
 /// The arguments of `bench`.

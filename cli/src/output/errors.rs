@@ -28,6 +28,9 @@ pub(crate) fn with_flags(error: &Error) -> String {
                 "--take is out of range: {wanted}; pass 1 to {permits}, the number of --permits"
             )
         }
+        Error::Config(ConfigError::ExpiryOutOfRange { given }) => {
+            format!("--keep is out of range: {}; pass at least 1ms", time(given))
+        }
         Error::Config(ConfigError::ZeroTimeout { .. }) => {
             "--timeout is zero; pass a longer one".to_owned()
         }

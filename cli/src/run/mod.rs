@@ -126,7 +126,7 @@ async fn run_locked(
             let key = shown(arguments.key.as_encoded_bytes());
             report(&format!(
                 "the outcome of \"{key}\" is unknown: an earlier run began, and did not end by itself; find out what it did, \
-                 and pass --rerun-unknown to run it again"
+                 and pass --rerun-unknown or use `tairlock forget` to run it again"
             ));
             return Ok(Record::new(arguments, "unknown", exit_code::UNKNOWN, waited));
         }
@@ -142,10 +142,13 @@ async fn run_locked(
     let granted = Instant::now();
     let end = Supervisor::start(turn.guard().lease(), arguments)?.wait(signals).await?;
     let (fence, held_ms) = (turn.guard().fence(), Some(millis(granted.elapsed())));
-    turn.finish(&end).await;
+    turn.finish(&end, signals).await;
     let record = match end {
         End::Exited(outcome) => {
             report_exit(&outcome, signals);
+            if arguments.once && outcome.code == 0 {
+                turn::check_recorded(arguments, client).await;
+            }
             let Outcome { code, signal, ended, .. } = outcome;
             Record { signal, ended, ..Record::new(arguments, "exited", code, waited) }
         }

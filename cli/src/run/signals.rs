@@ -56,6 +56,11 @@ impl Signals {
     pub(super) fn has_received(&self, signal: i32) -> bool {
         self.received.0.iter().any(|(it, flag)| *it == signal && flag.load(Ordering::SeqCst))
     }
+
+    /// Returns whether a signal has arrived that asks the command to end.
+    pub(super) fn has_termination(&self) -> bool {
+        FORWARDED.into_iter().any(|signal| is_termination(signal) && self.has_received(signal))
+    }
 }
 
 /// Handlers that only note the signals that are passed on.

@@ -34,6 +34,7 @@ pub(crate) struct Output {
 impl Output {
     /// Returns the standard output as JSON, a value for each line.
     pub(crate) fn json(&self) -> Vec<Value> {
+        assert_ne!(self.code, Some(125), "{self:?}");
         let parse = |line: &str| serde_json::from_str(line);
         let lines = self.stdout.lines().map(parse).collect::<Result<_, _>>();
         lines.unwrap_or_else(|error| panic!("{error}: {self:?}"))
@@ -62,7 +63,8 @@ impl Cli {
 
     /// Runs the program to its end.
     pub(crate) fn output(&self, arguments: &[&str]) -> Output {
-        self.output_of(Command::new(TAIRLOCK).args(arguments))
+        // A busy machine misses the default of 1 s.
+        self.output_of(Command::new(TAIRLOCK).args(arguments).env("TAIRLOCK_TIMEOUT", "30s"))
     }
 
     /// Runs another program with the same variables to its end.

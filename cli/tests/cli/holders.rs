@@ -3,6 +3,7 @@
 use std::{ffi::OsStr, os::unix::ffi::OsStrExt as _, process::Command};
 
 use serde_json::{Value, json};
+use tairlock_tests::{server::Server, test_server::Endpoint};
 
 use crate::fixtures::{Cli, TAIRLOCK, server};
 
@@ -124,6 +125,9 @@ fn leader_is_shown_with_its_payload() {
     let leader = inspect(&cli, "scheduler");
     assert_eq!(json!([leader["kind"], leader["holder"]]), json!(["leader", "payload=10.0.0.7:80"]));
     assert_eq!(fields(&leader["holders"], ["label", "payload"]), json!([[null, "10.0.0.7:80"]]));
+    let released =
+        cli.output(&["release", "--force", "-y", "scheduler", "--holder", "10.0.0.7:80"]);
+    assert_eq!(released.stdout, "scheduler: released, was held by payload=10.0.0.7:80\n");
 }
 
 #[test]
@@ -164,4 +168,14 @@ fn watch_outlasts_an_outage() {
     assert!(watch.line().ends_with("still watching"));
     server.restart().expect("the server again");
     assert!(watch.line().ends_with("job: free, 0 waiting"));
+}
+
+/// It took the only server that it could reach for the whole quorum.
+#[test]
+fn watch_takes_no_minority_for_a_free_lock() {
+    let mut servers = [(); 3].map(|()| Server::redis7().start().expect("a server"));
+    let cli = Cli::of(&Endpoint::Quorum(servers.iter().map(Server::url).collect()));
+    servers[1..].iter_mut().for_each(Server::kill);
+    let watch = cli.output(&["watch", "job", "--until-free"]);
+    assert!(watch.code == Some(125) && watch.stderr.contains("most servers"), "{watch:?}");
 }

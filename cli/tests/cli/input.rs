@@ -35,6 +35,7 @@ fn messages_name_flags() {
         ("job --max-hold 2", "--max-hold is shorter than --ttl: 2s and 30s"),
         ("job --min-hold 25d", "--min-hold is too long: 25days"),
         ("job --timeout 0", "--timeout is zero"),
+        ("job --once --keep 0", "--keep is out of range: 0s"),
         ("job --permits 0", "--permits is 0"),
         ("job --permits 2 --take 3", "--take is out of range: 3"),
         ("job --fence-env A=B", "write the name of a variable"),
