@@ -125,6 +125,8 @@ pub struct Capabilities {
     unsupported: AtomicU32,
     /// The kinds of which the user may not use some encoding, as a bit set.
     denied: AtomicU32,
+    /// Whether `CLIENT ID` was not tried, because a proxy may close the connection at it.
+    assumes_proxy: bool,
 }
 
 impl Default for Capabilities {
@@ -133,6 +135,7 @@ impl Default for Capabilities {
             indices: array::from_fn(|_| AtomicU8::new(0)),
             unsupported: AtomicU32::new(0),
             denied: AtomicU32::new(0),
+            assumes_proxy: false,
         }
     }
 }
@@ -141,7 +144,8 @@ impl Capabilities {
     /// Creates the capabilities of a server that has the commands of `command_set`.
     #[must_use]
     pub fn of(command_set: CommandSet) -> Self {
-        let capabilities = Self::default();
+        // The other sets name a command for the release, which a connection to a proxy never sends.
+        let capabilities = Self::assuming_proxy(command_set == CommandSet::Scripts);
         let (acquire, renew, release, value) = match command_set {
             CommandSet::Detect => {
                 // Nothing was probed, so nothing shows what a nil of `SET NX GET` means.
@@ -158,6 +162,11 @@ impl Capabilities {
             capabilities.force(kind, name);
         }
         capabilities
+    }
+
+    /// Creates the best capabilities. With `assumes_proxy`, the connection counts as one to a proxy whatever is detected.
+    pub(super) fn assuming_proxy(assumes_proxy: bool) -> Self {
+        Self { assumes_proxy, ..Self::default() }
     }
 
     /// Returns the encoding in use for `kind`.
@@ -233,7 +242,8 @@ impl Capabilities {
 
     /// Returns whether the connection leads to a proxy, which may send a plain read to a replica or to another shard.
     pub(super) fn is_proxy(&self) -> bool {
-        self.index(OpKind::Leave) > 0 && !self.is_unsupported(OpKind::Release)
+        (self.assumes_proxy || self.index(OpKind::Leave) > 0)
+            && !self.is_unsupported(OpKind::Release)
     }
 
     fn slot(&self, kind: OpKind) -> &AtomicU8 {

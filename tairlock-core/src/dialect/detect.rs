@@ -93,7 +93,9 @@ impl Detection {
     /// [`BackendErrorKind::UnexpectedReply`] if the connection is in a transaction.
     pub fn finish(&self, replies: &[Reply]) -> Result<Capabilities, BackendError> {
         check(replies)?;
-        let capabilities = Capabilities::default();
+        // The list of commands is that of a server behind the proxy, so `CLIENT` in it shows nothing.
+        let is_careful = self.probed.iter().any(|probed| !probed.is_sent);
+        let capabilities = Capabilities::assuming_proxy(is_careful);
         let (replies, trial) = replies.split_at(replies.len().saturating_sub(acquire::TRIAL_LEN));
         if !acquire::tells_busy_from_granted(trial) {
             capabilities.fall_back(OpKind::Acquire, 0);

@@ -42,6 +42,7 @@ pub fn diagnostic_batch(key: &Key) -> Batch {
         Command::new("EVAL").arg("return 1").arg("1").arg(key),
         Command::new("EVALSHA").arg(NO_SCRIPT).arg("1").arg(key),
         queue::trial(key),
+        queue::trial_of_hints(key),
         Command::new("SET").arg(key).arg("-").arg("PX").arg("10000"),
     ];
     batch.extend((0..READS).map(|_| Command::new("GET").arg(key)));
@@ -62,8 +63,21 @@ pub fn parse_diagnostics(
     elapsed: Duration,
 ) -> Diagnosis {
     let mut diagnosis = Diagnosis::default();
-    let [time, info, cluster, nodes, commands, id, tracking, eval, evalsha, queue, set, rest @ ..] =
-        replies
+    let [
+        time,
+        info,
+        cluster,
+        nodes,
+        commands,
+        id,
+        tracking,
+        eval,
+        evalsha,
+        queue,
+        hint,
+        set,
+        rest @ ..,
+    ] = replies
     else {
         return diagnosis;
     };
@@ -111,6 +125,11 @@ pub fn parse_diagnostics(
         && matches!(error.kind(), BackendErrorKind::Permission | BackendErrorKind::Unsupported)
     {
         facts.queue_refused = Some(error.to_string());
+    } else if let Reply::Error(error) = hint
+        // A proxy refuses it as unsupported, and its clients expect no hints.
+        && error.kind() == BackendErrorKind::Permission
+    {
+        diagnosis.hints_refused = Some(error.to_string());
     }
     for (kind, named) in [(OpKind::Renew, "renewals"), (OpKind::Release, "releases")] {
         if capabilities.encoding(kind).name() == "EVALSHA" {

@@ -238,12 +238,17 @@ pub(super) fn millis(time: Duration) -> u64 {
 /// Returns a command that needs the rights of the queue's scripts, and changes nothing.
 #[must_use]
 pub(super) fn trial(key: &Key) -> Command {
-    let script = "redis.call('ZREM', KEYS[1], '-') redis.call('HDEL', KEYS[2], '-') \
-                  return redis.call('PUBLISH', ARGV[1], '')";
+    let script = "redis.call('ZREM', KEYS[1], '-') return redis.call('HDEL', KEYS[2], '-')";
     let keys = [queue_key(key), waiters_key(key)];
     let command = Command::new("EVAL").arg(script).arg("2");
-    let command = keys.iter().fold(command, |command, key| command.arg(key));
-    command.arg(&PubSubChannel::generate().name)
+    keys.iter().fold(command, |command, key| command.arg(key))
+}
+
+/// Returns a command that needs the right to send hints, and reaches nobody. A queue works without that right.
+#[must_use]
+pub(super) fn trial_of_hints(key: &Key) -> Command {
+    let command = Command::new("EVAL").arg("return redis.call('PUBLISH', ARGV[1], '')");
+    command.arg("1").arg(key).arg(&PubSubChannel::generate().name)
 }
 
 /// Returns the command that subscribes a connection to the channel of its client.

@@ -1,6 +1,6 @@
 //! The findings on commands that the server does not support.
 
-use super::{Facts, Finding};
+use super::{Diagnosis, Finding};
 
 pub(super) const NO_QUEUE: &str = "waiters stand in no queue, and compete for a released lock";
 
@@ -8,7 +8,8 @@ pub(super) fn no_queue(cause: &str, remedy: &str) -> Finding {
     Finding::notice("waiting", format!("{NO_QUEUE}: {cause}"), remedy)
 }
 
-pub(super) fn examine(facts: &Facts, findings: &mut Vec<Finding>) {
+pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
+    let facts = &diagnosis.facts;
     if facts.cluster == Some(Some(false)) {
         let reason = "the cluster is down: some slots have no node";
         findings.push(Finding::critical(
@@ -33,6 +34,11 @@ pub(super) fn examine(facts: &Facts, findings: &mut Vec<Finding>) {
     }
     if let Some(error) = &facts.queue_refused {
         findings.push(no_queue(error, "grant the permissions for a queue of waiters"));
+    }
+    if let Some(error) = &diagnosis.hints_refused {
+        let reason = format!("a release cannot tell the next waiter, who may lose 1 s: {error}");
+        let remedy = "grant it: `ACL SETUSER … +publish &tairlock:client:*`";
+        findings.push(Finding::notice("waiting", reason, remedy));
     }
     if facts.waits_for_files == Some(false) && facts.append_only == Some(true) {
         let reason = "the server cannot confirm that a lock has reached the disk (no `WAITAOF`)";

@@ -10,6 +10,8 @@ pub struct Diagnosis {
     pub(crate) served: Served,
     /// The server's reason to reject every write for now.
     pub(crate) write_refused: Option<BackendError>,
+    /// The reason why the user's scripts cannot tell a waiter of its turn.
+    pub(crate) hints_refused: Option<String>,
     /// Whether a read missed the write that preceded it on the same connection.
     pub(crate) has_stale_reads: bool,
     /// The number of keys that the server has evicted since its start.

@@ -73,6 +73,6 @@ pub(super) fn findings(diagnosis: &Diagnosis) -> Vec<Finding> {
     replication::examine(diagnosis, &mut findings);
     access::examine(diagnosis, &mut findings);
     clock::examine(&diagnosis.facts, &mut findings);
-    capabilities::examine(&diagnosis.facts, &mut findings);
+    capabilities::examine(diagnosis, &mut findings);
     findings
 }
