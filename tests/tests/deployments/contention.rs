@@ -5,13 +5,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tairlock::ReleaseOutcome;
+use tairlock::{Key, ReleaseOutcome};
+use tairlock_core::key::slot::waiters_key;
 use tairlock_tests::{
     Server,
     deployment::{Cluster, Sentinels},
     driver::{Driver, LockOptions},
     for_each_driver,
-    real_time::{scaled, slowdown},
+    real_time::{scaled, wait_until},
 };
 
 use crate::{in_cluster, key_at, take, under};
@@ -35,11 +36,18 @@ fn cluster_pushes_to_waiters(driver: &dyn Driver) {
                 (Instant::now(), guard)
             });
             assert!(proxy.wait_for(&format!("PTTL {key}"), 1, Duration::from_secs(10)));
-            // It has subscribed, and sends nothing until the push.
-            assert_eq!(guard.lease().wait_lost(Duration::from_millis(300)), None);
-            let asked = proxy.count(&format!("SET {key}"));
-            // It has polled while its listener connected, which takes longer on a busy machine.
-            assert!(asked <= 6 * slowdown() as usize, "polls: {:?}", proxy.texts());
+            // It polls until the node has confirmed its subscription, and then only refreshes its entry.
+            let mut cli = cluster.nodes()[at].cli();
+            let waiters = waiters_key(&Key::new(&key).expect("a key"));
+            wait_until("an entry with a channel", || {
+                let records =
+                    redis::cmd("HVALS").arg(waiters.as_bytes()).query::<Vec<String>>(&mut cli);
+                records.expect("HVALS").iter().any(|record| record.contains("SPUBLISH"))
+            });
+            let (before, subscribed) = (proxy.count("EVALSHA"), Instant::now());
+            assert_eq!(guard.lease().wait_lost(Duration::from_millis(500)), None);
+            let asked = (proxy.count("EVALSHA") - before) as u64;
+            assert!(asked <= 3 + subscribed.elapsed().as_secs(), "polls: {:?}", proxy.texts());
             let began = Instant::now();
             assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
             let (served, guard) = waiting.join().expect("served");

@@ -32,7 +32,7 @@ for_either_driver!(
     settings_are_read_from_info_without_config,
     features_that_a_user_lacks_are_named,
     quorum_is_tried_as_a_whole,
-    script_check_and_splitting_are_named,
+    splitting_is_named_and_script_check_is_no_obstacle,
     hosted_server_is_judged_by_what_it_does,
 );
 
@@ -272,7 +272,8 @@ fn features_that_a_user_lacks_are_named(driver: &dyn Driver) {
     let server = durable(Server::redis7)
         .user(&format!("locks on >secret ~order:* ~tairlock:probe:* {locks}"))
         .user(&format!("confined on >secret ~order:* {locks}"))
-        .user("reader on >secret ~* &* +@all -set");
+        .user("reader on >secret ~* &* +@all -set")
+        .user("mute on >secret ~* &* +@all -publish");
     let server = server.start().expect("a server");
     let of = |user| examine(driver, format!("redis://{user}:secret@127.0.0.1:{}/", server.port()));
     let report = of("locks");
@@ -285,6 +286,9 @@ fn features_that_a_user_lacks_are_named(driver: &dyn Driver) {
     assert_finding(&report, "not examined", Severity::Notice, "whether it evicts keys");
     assert_finding(&of("confined"), "not examined", Severity::Warning, "`~tairlock:probe:*`");
     assert_finding(&of("reader"), "locks", Severity::Critical, "'set'");
+    let report = of("mute");
+    assert_finding(&report, "waiting", Severity::Notice, "cannot tell the next waiter");
+    assert_eq!(report.about("waiting").count(), 1, "it has a queue: {report}");
     assert_empty(&server);
 }
 
@@ -304,16 +308,14 @@ fn quorum_is_tried_as_a_whole(driver: &dyn Driver) {
     assert_finding(&of(3, None), "quorum", Severity::Critical, "no lock is granted");
 }
 
-fn script_check_and_splitting_are_named(driver: &dyn Driver) {
+fn splitting_is_named_and_script_check_is_no_obstacle(driver: &dyn Driver) {
     for (hosted, splits) in [(Hosted::tair(), false), (Hosted::tair_splitting(), true)] {
         let report = examine(driver, hosted.url());
         assert_eq!(report.about("locks").count(), 0, "{report}");
         assert_eq!(report.about("splitting").count(), usize::from(splits), "{report}");
-        let permits =
-            report.about("features").find(|it| it.reason.contains("semaphores will fail"));
-        assert!(permits.is_some_and(|it| it.remedy.contains("`script_check_enable`")), "{report}");
-        assert_eq!(report.about("features").count(), 1, "{report}");
-        assert_finding(&report, "waiting", Severity::Notice, "`script_check_enable`");
+        assert_eq!(report.about("features").count(), 0, "{report}");
+        assert_finding(&report, "waiting", Severity::Notice, "no invalidations");
+        assert_eq!(report.about("waiting").count(), 1, "{report}");
         assert_empty(hosted.primary());
     }
 }

@@ -11,12 +11,16 @@ use std::{
 
 use redis::Connection;
 use tairlock::{Key, ReleaseOutcome};
-use tairlock_core::key::slot::{queue_key, slot};
+use tairlock_core::{
+    key::slot::{queue_key, slot},
+    op::{MIN_OFFER, Op, Response},
+};
 use tairlock_tests::{
     HANG_TIMEOUT, Server,
     deployment::Cluster,
     documented::permissions,
-    driver::{Driver, LockOptions, Part, TestClient},
+    driver::{Driver, LockOptions, Part, TestClient, TestGuard},
+    exchange::send,
     real_time::{scaled, wait_until},
     test_server::Endpoint,
 };
@@ -31,7 +35,7 @@ for_either_driver!(
     waiters_are_served_while_a_slot_moves,
     moving_slot_aborts_no_script_halfway,
     lost_message_of_a_node_costs_one_refresh,
-    old_cluster_serves_waiters_without_a_queue,
+    old_cluster_queues_waiters_without_hints,
     documented_permissions_allow_a_cluster_queue,
 );
 
@@ -43,28 +47,63 @@ fn queue_length(cli: &mut Connection, key: &str) -> usize {
     redis::cmd("ZCARD").arg(queue.as_bytes()).query(cli).unwrap_or_default()
 }
 
-/// Lets clients wait for `key` one after the other, calls `release`, and returns the order in which they got the lock.
+/// The same without ended entries. A waiter that meets a moving slot leaves one behind, and joins again with another token.
+fn live_waiters(cli: &mut Connection, key: &str) -> usize {
+    match send(cli, &Op::ListWaiters(Key::new(key).expect("a key"))) {
+        Ok(Response::WaiterList { listed, .. }) => listed.len(),
+        _ => 0,
+    }
+}
+
+/// Lets clients wait for `key` one after the other, calls `release`, and returns their turns.
 fn serve(
     cluster: &Cluster,
     client: &(impl Fn() -> Box<dyn TestClient> + Sync),
     key: &str,
-    release: impl FnOnce(),
-) -> Vec<usize> {
+    release: impl FnOnce() -> Instant,
+) -> Turns {
     let mut cli = cluster.nodes()[cluster.owner(key.as_bytes()).expect("an owner")].cli();
     let order = Mutex::new(Vec::new());
-    thread::scope(|scope| {
+    let released = thread::scope(|scope| {
         for name in 0..CLIENTS {
             let order = &order;
             scope.spawn(move || {
                 let guard = take(&*client(), &LockOptions::new(key).wait(60_000));
-                order.lock().expect("no panic").push(name);
+                order.lock().expect("no panic").push((name, Instant::now()));
                 assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
             });
             wait_until("a client in the queue", || queue_length(&mut cli, key) == name + 1);
         }
-        release();
+        release()
     });
-    order.into_inner().expect("no panic")
+    Turns { released, grants: order.into_inner().expect("no panic") }
+}
+
+/// Releases the lock, and returns the moment before.
+fn release_now(guard: Box<dyn TestGuard>) -> Instant {
+    let now = Instant::now();
+    assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
+    now
+}
+
+#[derive(Debug)]
+struct Turns {
+    released: Instant,
+    /// Each client's place at its arrival, and the time of its grant.
+    grants: Vec<(usize, Instant)>,
+}
+
+impl Turns {
+    /// A waiter that gets no core for a whole offer is passed, so the order holds up to the first such pause.
+    #[track_caller]
+    fn assert_in_order(&self) {
+        let mut last = self.released;
+        let prompt = self
+            .grants
+            .iter()
+            .take_while(|(_, at)| *at - std::mem::replace(&mut last, *at) < MIN_OFFER);
+        assert!(prompt.enumerate().all(|(place, (name, _))| place == *name), "{self:?}");
+    }
 }
 
 fn clients_of_a_cluster_are_served_in_order(driver: &dyn Driver) {
@@ -74,10 +113,8 @@ fn clients_of_a_cluster_are_served_in_order(driver: &dyn Driver) {
         for at in 0..3 {
             let key = key_at(&cluster, at);
             let guard = take(&*holder, &LockOptions::new(&key).ttl(60_000));
-            let order = serve(&cluster, &|| in_cluster(driver, &cluster), &key, || {
-                assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
-            });
-            assert_eq!(order, (0..CLIENTS).collect::<Vec<_>>(), "{key}");
+            serve(&cluster, &|| in_cluster(driver, &cluster), &key, || release_now(guard))
+                .assert_in_order();
         }
     }
 }
@@ -97,7 +134,7 @@ fn client_waits_in_several_slots_of_a_node(driver: &dyn Driver) {
             scope.spawn(move || take(&*waiter, &LockOptions::new(key).wait(60_000)).release());
             wait_until("the client in the queue", || queue_length(&mut cli, key) == 1);
         }
-        assert_eq!(subscribers(&mut cli), keys.len());
+        wait_until("a channel in each slot", || subscribers(&mut cli) == keys.len());
         for guard in held {
             assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
         }
@@ -128,7 +165,7 @@ fn clients_of_a_cluster_take_turns(driver: &dyn Driver) {
         }
     });
     let order = order.into_inner().expect("no panic");
-    // A client that has met no other releases the lock by a plain command, and may take it again. In the end, one is alone.
+    // One client has begun before the other, and in the end one is alone.
     let first = order.iter().position(|name| *name != order[0]).expect("both have the lock");
     let last =
         order.iter().rposition(|name| *name != order[order.len() - 1]).expect("both have it");
@@ -141,22 +178,20 @@ fn moved_slot_costs_no_waiter(driver: &dyn Driver) {
     let cluster = cluster_of(Server::redis7);
     let (holder, key) = (in_cluster(driver, &cluster), key_at(&cluster, 0));
     let guard = take(&*holder, &LockOptions::new(&key).ttl(60_000));
-    let mut released = None;
-    let order = serve(&cluster, &|| in_cluster(driver, &cluster), &key, || {
+    let turns = serve(&cluster, &|| in_cluster(driver, &cluster), &key, || {
         for to in [1, 2] {
             cluster.move_slot(slot(key.as_bytes()), to).expect("moved");
             let (moved, mut cli) = (Instant::now(), cluster.nodes()[to].cli());
             wait_until("every client in the queue", || {
-                queue_length(&mut cli, &key) == CLIENTS && subscribers(&mut cli) == CLIENTS
+                live_waiters(&mut cli, &key) == CLIENTS && subscribers(&mut cli) == CLIENTS
             });
             // The check of a silent connection would find it out after 5 s.
             assert!(moved.elapsed() < scaled(Duration::from_secs(4)), "{:?}", moved.elapsed());
         }
-        released = Some(Instant::now());
-        assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
+        release_now(guard)
     });
-    let took = released.expect("released").elapsed();
-    assert_eq!(order, (0..CLIENTS).collect::<Vec<_>>());
+    let took = turns.released.elapsed();
+    turns.assert_in_order();
     // By messages: without them, each would wait for its refresh.
     assert!(took < scaled(Duration::from_secs(2)), "{took:?}");
 }
@@ -166,16 +201,13 @@ fn waiters_are_served_while_a_slot_moves(driver: &dyn Driver) {
     let cluster = cluster_of(Server::valkey9);
     let (holder, key) = (in_cluster(driver, &cluster), key_at(&cluster, 1));
     let guard = take(&*holder, &LockOptions::new(&key).ttl(60_000));
-    let mut released = None;
-    let mut order = serve(&cluster, &|| in_cluster(driver, &cluster), &key, || {
+    let turns = serve(&cluster, &|| in_cluster(driver, &cluster), &key, || {
         cluster.begin_move(slot(key.as_bytes()), 2).expect("begun");
-        released = Some(Instant::now());
-        assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
+        release_now(guard)
     });
-    let took = released.expect("released").elapsed();
+    let took = turns.released.elapsed();
     assert!(took < scaled(Duration::from_secs(5)), "{took:?}");
-    order.sort_unstable();
-    assert_eq!(order, (0..CLIENTS).collect::<Vec<_>>());
+    assert_eq!(turns.grants.len(), CLIENTS);
     assert!(cluster.importing(slot(key.as_bytes()), 2), "the move has ended");
 }
 
@@ -254,10 +286,14 @@ fn notices_releases(cluster: &Cluster, holder: &dyn TestClient, waiter: &dyn Tes
 }
 
 /// Redis 6.2 has no sharded channels.
-fn old_cluster_serves_waiters_without_a_queue(driver: &dyn Driver) {
+fn old_cluster_queues_waiters_without_hints(driver: &dyn Driver) {
     let cluster = cluster_of(Server::redis62);
     let [holder, waiter] = [(); 2].map(|()| in_cluster(driver, &cluster));
     notices_releases(&cluster, &*holder, &*waiter);
+    let key = key_at(&cluster, 1);
+    let guard = take(&*holder, &LockOptions::new(&key).ttl(60_000));
+    serve(&cluster, &|| in_cluster(driver, &cluster), &key, || release_now(guard))
+        .assert_in_order();
 }
 
 fn documented_permissions_allow_a_cluster_queue(driver: &dyn Driver) {
@@ -281,10 +317,7 @@ fn documented_permissions_allow_a_cluster_queue(driver: &dyn Driver) {
     let cluster = start(&rules);
     let (holder, key) = (client(&cluster), key_at(&cluster, 1));
     let guard = take(&*holder, &LockOptions::new(&key).ttl(60_000));
-    let order = serve(&cluster, &|| client(&cluster), &key, || {
-        assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
-    });
-    assert_eq!(order, (0..CLIENTS).collect::<Vec<_>>());
+    serve(&cluster, &|| client(&cluster), &key, || release_now(guard)).assert_in_order();
 
     let cluster = start(&rules.replace("+ssubscribe", ""));
     notices_releases(&cluster, &*client(&cluster), &*client(&cluster));

@@ -14,8 +14,8 @@ use tairlock_tests::{
 use crate::{HANG_TIMEOUT, client_at, for_each_driver, polling_client_at, take};
 
 for_each_driver!(
-    redis_7_sends_a_single_command_each,
-    valkey_9_sends_a_single_command_each,
+    redis_7_takes_a_single_round_trip_each,
+    valkey_9_takes_a_single_round_trip_each,
     hundred_renewals_take_a_single_round_trip,
     free_locks_of_all_kinds_take_a_single_round_trip,
     refused_options_are_never_sent,
@@ -33,16 +33,16 @@ pub(crate) fn round_trips(driver: &dyn Driver, proxy: &Proxy) -> usize {
     sent(driver, proxy).iter().map(|command| command.round_trip).collect::<BTreeSet<_>>().len()
 }
 
-fn redis_7_sends_a_single_command_each(driver: &dyn Driver) {
-    one_command_each(driver, Server::redis7(), "EVALSHA", "EVALSHA");
+fn redis_7_takes_a_single_round_trip_each(driver: &dyn Driver) {
+    one_round_trip_each(driver, Server::redis7(), "EVALSHA", "EVALSHA");
 }
 
-fn valkey_9_sends_a_single_command_each(driver: &dyn Driver) {
-    one_command_each(driver, Server::valkey9(), "SET k", "DELIFEQ");
+fn valkey_9_takes_a_single_round_trip_each(driver: &dyn Driver) {
+    one_round_trip_each(driver, Server::valkey9(), "SET k", "DELIFEQ");
 }
 
 /// The commands of each operation.
-fn one_command_each(driver: &dyn Driver, server: Builder, renew: &str, release: &str) {
+fn one_round_trip_each(driver: &dyn Driver, server: Builder, renew: &str, release: &str) {
     let server = server.start().expect("a server");
     let proxy = Proxy::start(server.addr()).expect("a proxy");
     let client = polling_client_at(driver, proxy.url());
@@ -58,8 +58,9 @@ fn one_command_each(driver: &dyn Driver, server: Builder, renew: &str, release: 
     assert_eq!((proxy.count("SET k"), round_trips(driver, &proxy)), (1, 1));
     proxy.clear();
     assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
-    assert_eq!(sent(driver, &proxy).len(), 1, "{:?}", proxy.texts());
-    assert_eq!((proxy.count(release), round_trips(driver, &proxy)), (1, 1));
+    let names: Vec<_> = sent(driver, &proxy).iter().map(Command::name).collect();
+    assert_eq!(names, [release, "EXISTS"], "the second one looks for waiters");
+    assert_eq!(round_trips(driver, &proxy), 1);
 
     let guard = take(&*client, &LockOptions::new("k").ttl(1_500));
     proxy.clear();
@@ -124,9 +125,10 @@ fn free_locks_of_all_kinds_take_a_single_round_trip(driver: &dyn Driver) {
         }
         proxy.clear();
         assert_eq!(release(guards), [ReleaseOutcome::Released; 20]);
+        // `EXISTS` on the queue follows each of the seven plain locks.
         assert_eq!(
             (sent(driver, &proxy).len(), round_trips(driver, &proxy)),
-            (20, 1),
+            (20 + 7, 1),
             "{:?}",
             proxy.texts()
         );

@@ -11,14 +11,14 @@ use std::{
 
 use tairlock::{Confirm, Error};
 use tairlock_tests::{
-    Proxy, Server,
+    HANG_TIMEOUT, Proxy, Server,
     deployment::Replicated,
     driver::{Driver, LockOptions, TestClient},
     proxy::Fault,
     server::Builder,
 };
 
-use crate::{client_at, for_each_driver, take};
+use crate::{client_at, fairness::await_queue_length, for_each_driver, take};
 
 for_each_driver!(
     disconnected_replica_confirms_nothing,
@@ -26,6 +26,7 @@ for_each_driver!(
     grant_is_confirmed_on_its_own_connection,
     write_of_another_connection_is_no_grant,
     lost_confirmation_is_retried,
+    claims_of_waiters_are_confirmed,
 );
 
 /// The time that a replica has to confirm a grant in these tests.
@@ -142,6 +143,46 @@ fn write_of_another_connection_is_no_grant(driver: &dyn Driver) {
         let copy: Vec<u8> =
             redis::cmd("GET").arg("k").query(&mut deployment.replica(0).cli()).unwrap();
         assert_eq!(copy, guard.lease().token().as_bytes());
+    }
+}
+
+/// Several waiters of one client claim their offers at the same time, so they may share a `WAIT`.
+fn claims_of_waiters_are_confirmed(driver: &dyn Driver) {
+    let (deployment, proxy) = pair(Server::valkey9);
+    let (holder, client) =
+        (client_at(driver, deployment.primary().url()), client_at(driver, proxy.url()));
+    let keys = ["a", "b", "c", "d"];
+    for has_replica in [true, false] {
+        let held = keys.map(|key| take(&*holder, &LockOptions::new(key).ttl(600_000)));
+        let confirm =
+            if has_replica { Confirm::replicas(1).timeout(HANG_TIMEOUT) } else { by_one() };
+        thread::scope(|scope| {
+            let waiters = keys.map(|key| {
+                let options = LockOptions::new(key).ttl(600_000).wait(60_000).confirm(confirm);
+                let client = client.another();
+                scope.spawn(move || client.acquire(&options))
+            });
+            await_queue_length(deployment.primary(), keys.len());
+            if !has_replica {
+                deployment.link(0).stall();
+            }
+            held.into_iter().for_each(|guard| drop(guard.release()));
+            for (key, waiter) in keys.into_iter().zip(waiters) {
+                let outcome = waiter.join().expect("the waiter");
+                if !has_replica {
+                    let error = outcome.map(drop).expect_err("no replica has the claim");
+                    assert!(matches!(error, Error::NotReplicated { acked: 0, .. }), "{error}");
+                    assert!(!exists(deployment.primary(), key), "it was given back");
+                    continue;
+                }
+                let (guard, mut replica) = (outcome.expect("served"), deployment.replica(0).cli());
+                let copy: (Vec<u8>, u64) =
+                    redis::pipe().get(key).pttl(key).query(&mut replica).unwrap();
+                assert_eq!(copy.0, guard.lease().token().as_bytes());
+                assert!(copy.1 > 300_000, "the replica has only the offer: {} ms", copy.1);
+                drop(guard.release());
+            }
+        });
     }
 }
 

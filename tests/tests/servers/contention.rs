@@ -16,7 +16,10 @@ use tairlock_tests::{
     test_server::TestServer,
 };
 
-use crate::{HANG_TIMEOUT, client_at, for_each_driver, polling_client_at, take, try_client_at};
+use crate::{
+    HANG_TIMEOUT, client_at, fairness::await_queue_length, for_each_driver, polling_client_at,
+    take, try_client_at,
+};
 
 for_each_driver!(
     noticed_release_costs_one_command,
@@ -289,7 +292,11 @@ fn waiter_without_tracking_polls(driver: &dyn Driver) {
 
 fn assert_polls(client: &dyn TestClient, server: &Server, proxy: &Proxy) {
     hold(server, "k");
-    let waits = || assert!(proxy.wait_for("SET k", 8, HANG_TIMEOUT), "{:?}", proxy.texts());
+    // It polls in the queue.
+    let waits = || {
+        assert!(proxy.wait_for("EVALSHA", 8, HANG_TIMEOUT), "{:?}", proxy.texts());
+        await_queue_length(server, 1);
+    };
     let took = hand_over(client, "k", waits, || delete(server, "k"));
     assert!(took < scaled(PUSHED), "{took:?}");
     // A refused command is not sent again and again.

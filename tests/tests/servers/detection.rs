@@ -36,6 +36,9 @@ const VALKEY: NativeCommands = &["DELIFEQ"];
 const REDIS8: NativeCommands = &["DELEX"];
 const TAIR: NativeCommands = &["CAD", "CAS"];
 const SCRIPTS: NativeCommands = &["EVALSHA"];
+/// Without `CLIENT ID`, the release is the queue's script.
+const VALKEY_BEHIND_PROXY: NativeCommands = &[];
+const TAIR_BEHIND_PROXY: NativeCommands = &["CAS"];
 
 fn tair(server: Builder) -> Builder {
     server.module(Binary::TairString.find().unwrap_or_else(|missing| panic!("{missing}")))
@@ -58,7 +61,6 @@ fn assert_sends(client: &dyn TestClient, proxy: &Proxy, expected: NativeCommands
 fn assert_all_send(clients: &[&dyn TestClient], proxy: &Proxy, expected: NativeCommands) {
     proxy.clear();
     let key = |nth| format!("k{nth}");
-    // A client that takes a lock again at once looks for waiters, by a script on every server.
     let other = |nth| format!("other{nth}");
     // Short, so that they are renewed soon; and then not sure to be answered in time.
     let short = |(nth, client): (usize, &&dyn TestClient)| {
@@ -67,7 +69,7 @@ fn assert_all_send(clients: &[&dyn TestClient], proxy: &Proxy, expected: NativeC
     let guards: Vec<_> = clients.iter().enumerate().map(short).collect();
     for nth in 0..clients.len() {
         let (renew, count) = match expected {
-            TAIR => (format!("CAS {}", key(nth)), 1),
+            TAIR | TAIR_BEHIND_PROXY => (format!("CAS {}", key(nth)), 1),
             SCRIPTS => ("EVALSHA".to_owned(), clients.len()),
             // `SET … IFEQ`, after the acquire's.
             _ => (format!("SET {}", key(nth)), 2),
@@ -185,6 +187,9 @@ fn detection_works_behind_a_minimal_proxy(driver: &dyn Driver) {
     for unknown in ["WAIT", "WAITAOF", "CLIENT", "HELLO", "COMMAND", "MODULE", "CONFIG", "INFO"] {
         proxy.deny(unknown);
     }
+    assert_sends(&*client_at(driver, proxy.url()), &proxy, VALKEY_BEHIND_PROXY);
+    assert_eq!(proxy.count("EXISTS"), 0, "it may reach a replica: {:?}", proxy.texts());
+    proxy.allow("CLIENT");
     assert_sends(&*client_at(driver, proxy.url()), &proxy, VALKEY);
     proxy.deny("DELIFEQ");
     proxy.clear();
@@ -203,7 +208,7 @@ fn detection_works_behind_a_proxy_like_tairs(driver: &dyn Driver) {
     }
     for protocol in ["", "?protocol=resp3"] {
         let client = client_at(driver, format!("{}{protocol}", proxy.url()));
-        assert_sends(&*client, &proxy, TAIR);
+        assert_sends(&*client, &proxy, TAIR_BEHIND_PROXY);
     }
     // An account, or a proxy not updated yet, without Tair's own commands.
     for name in ["cas", "cad"] {
@@ -215,10 +220,10 @@ fn detection_works_behind_a_proxy_like_tairs(driver: &dyn Driver) {
         }
         let client = client_at(driver, proxy.url());
         assert_sends(&*client, &proxy, SCRIPTS);
-        // Such proxies refuse a script without a key, and any key that is not named as one. A script of the queue has four.
+        // Such proxies refuse a script without a key, and any key that is not named as one. A script of the queue has five.
         for script in proxy.commands().iter().filter(|command| command.name().starts_with("EVAL")) {
             let is_probed = script.words[3].starts_with(b"tairlock:probe:");
-            assert!([b"1", b"4"].contains(&&script.words[2][..].try_into().expect("a digit")));
+            assert!([b"1", b"5"].contains(&&script.words[2][..].try_into().expect("a digit")));
             assert!([b"k0".as_slice(), b"other0"].contains(&&*script.words[3]) || is_probed);
         }
     }

@@ -6,9 +6,11 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread,
+    time::Instant,
 };
 
 use tairlock::ReleaseOutcome;
+use tairlock_core::op::MIN_OFFER;
 use tairlock_tests::{
     Proxy, Server,
     driver::{Driver, LockOptions},
@@ -52,13 +54,13 @@ fn clients_are_served_in_order_of_arrival(driver: &dyn Driver) {
         let holder = client_at(driver, server.url());
         let guard = take(&*holder, &LockOptions::new("k").ttl(60_000));
         let order = Mutex::new(Vec::new());
-        thread::scope(|scope| {
+        let released = thread::scope(|scope| {
             for name in 0..CLIENTS {
                 let (server, order) = (&server, &order);
                 scope.spawn(move || {
                     let client = client_at(driver, server.url());
                     let guard = take(&*client, &LockOptions::new("k").wait(60_000));
-                    order.lock().expect("no panic").push(name);
+                    order.lock().expect("no panic").push((name, Instant::now()));
                     assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
                 });
                 await_queue_length(server, name + 1);
@@ -67,9 +69,15 @@ fn clients_are_served_in_order_of_arrival(driver: &dyn Driver) {
             let hurried = client_at(driver, server.url());
             assert!(hurried.acquire(&LockOptions::new("k").wait(50)).is_err());
             await_queue_length(&server, CLIENTS);
+            let released = Instant::now();
             assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
+            released
         });
-        assert_eq!(*order.lock().expect("no panic"), (0..CLIENTS).collect::<Vec<_>>());
+        let (order, mut last) = (order.into_inner().expect("no panic"), released);
+        // A waiter that gets no core for a whole offer is passed.
+        let prompt =
+            order.iter().take_while(|(_, at)| *at - std::mem::replace(&mut last, *at) < MIN_OFFER);
+        assert!(prompt.enumerate().all(|(place, (name, _))| place == *name), "{order:?}");
     }
 }
 
@@ -95,6 +103,7 @@ fn two_clients_in_a_loop_alternate(driver: &dyn Driver) {
     let proxy = Proxy::start(server.addr()).expect("a proxy");
     let clients = [client_at(driver, proxy.url()), client_at(driver, proxy.url())];
     let (order, is_alone) = (Mutex::new(Vec::new()), AtomicBool::new(false));
+    let began = Instant::now();
     thread::scope(|scope| {
         for (name, client) in clients.iter().enumerate() {
             let (order, is_alone, mut cli) = (&order, &is_alone, server.cli());
@@ -113,9 +122,12 @@ fn two_clients_in_a_loop_alternate(driver: &dyn Driver) {
             });
         }
     });
-    // A waiter tracks the key whenever a turn takes more than 5 ms.
-    let sent = proxy.commands().len() - proxy.count("PTTL");
-    assert!(sent <= 3 * 2 * EACH, "{sent} commands for {} acquisitions", 2 * EACH);
+    // A turn takes an entry, a claim and a release. A waiter tracks the key whenever it waits for more than 5 ms, and enters at
+    // the invalidation too. The rest goes by time: the gaps, the timers, and the polls before the subscription.
+    let sent: usize = ["EVALSHA", "SET k", "EXISTS"].map(|name| proxy.count(name)).iter().sum();
+    let by_time = 40 + usize::try_from(began.elapsed().as_millis() / 25).expect("a short time");
+    let most = 3 * 2 * EACH + proxy.count("PTTL") + by_time;
+    assert!(sent <= most, "{sent} commands of {most} for {} acquisitions", 2 * EACH);
 
     let order = order.into_inner().expect("no panic");
     // While both were at it: one has begun before the other, and has ended before.

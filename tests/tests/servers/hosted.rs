@@ -10,12 +10,15 @@ use std::{
 };
 
 use tairlock::{
-    BackendError, BackendErrorKind, CommandSet, Confirm, Error, Expiry, ReleaseOutcome,
+    BackendError, BackendErrorKind, CommandSet, Confirm, Error, Expiry, Key, ReleaseOutcome, Token,
+    Ttl,
 };
+use tairlock_core::op::{EnterMode, Op, QueueEntry, Response};
 use tairlock_tests::{
     Proxy, Server,
     binaries::Binary,
     driver::{Config, Driver, ElectionOptions, LockOptions, Part, TestClient, Value, ValueOptions},
+    exchange::send,
     hosted::Hosted,
     proxy::{Fault, Profile, broken_rule},
     real_time::wait_until,
@@ -24,11 +27,14 @@ use tairlock_tests::{
     test_server::TestServer,
 };
 
-use crate::{HANG_TIMEOUT, client_at, for_each_driver, refusal, take};
+use crate::{
+    HANG_TIMEOUT, client_at, fairness::await_queue_length, for_each_driver, refusal, take,
+};
 
 for_each_driver!(
     contenders_take_turns_behind_tairs_proxy,
-    permits_and_confirm_name_their_remedy_on_tair,
+    permits_work_and_confirm_is_refused_on_tair,
+    release_serves_the_queue_behind_twemproxy,
     no_result_rests_on_a_replica,
     nil_for_a_busy_key_is_no_grant,
     no_lock_is_granted_while_scripts_are_off,
@@ -73,9 +79,9 @@ fn composed_scripts(dialect: &Path) -> Vec<Vec<String>> {
     lists.map(names).collect()
 }
 
-/// The scripts of the queue publish, which the proxy allows in no form. A plain lock does without them.
+/// The proxy allows publishing in no form, so each script that sends hints has a twin without them.
 #[test]
-fn scripts_without_the_queue_pass_tairs_check() {
+fn scripts_without_hints_pass_tairs_check() {
     let dialect = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tairlock-core/src/dialect");
     let (scripts, lua) = (composed_scripts(&dialect), dialect.join("lua"));
     for files in &scripts {
@@ -84,7 +90,7 @@ fn scripts_without_the_queue_pass_tairs_check() {
         let broken = broken_rule(&source);
         assert_eq!(
             broken.is_some(),
-            files.iter().any(|file| file == "queue.lua"),
+            files.iter().any(|file| file == "hints.lua"),
             "{files:?}: {broken:?}"
         );
     }
@@ -125,27 +131,28 @@ fn contenders_take_turns_behind_tairs_proxy(driver: &dyn Driver) {
         for fence in [false, false, true, true] {
             scope.spawn(move || contend(fence));
         }
-        assert!(hosted.proxy().wait_for("SET k", 4, HANG_TIMEOUT), "the lock was found busy");
+        await_queue_length(hosted.primary(), 4);
         drop(guard);
     });
     assert_eq!(read(&*first.value(&ValueOptions::new("counter"))), Some(80));
 }
 
-fn permits_and_confirm_name_their_remedy_on_tair(driver: &dyn Driver) {
+fn permits_work_and_confirm_is_refused_on_tair(driver: &dyn Driver) {
     let hosted = Hosted::tair();
-    let client = client_at(driver, hosted.url());
-    let semaphore = LockOptions::new("k").part(Part::Permits { of: 2, count: 1 });
-    let assert_remedy = |error: Error| {
-        assert_eq!(kind(&error), Some(BackendErrorKind::Unsupported), "{error}");
-        assert!(error.to_string().contains("`script_check_enable` to 0"), "{error}");
-    };
-    for options in
-        [Part::Read, Part::Write, semaphore.part].map(|part| LockOptions::new("k").part(part))
-    {
-        assert_remedy(refusal(&*client, &options));
-        assert_remedy(client.acquire(&options.wait(100_000)).map(drop).expect_err("refused"));
+    let (client, waiter) = (client_at(driver, hosted.url()), client_at(driver, hosted.url()));
+    let semaphore = LockOptions::new("k").part(Part::Permits { of: 2, count: 2 });
+    for (held, wanted) in [(Part::Read, Part::Write), (semaphore.part, semaphore.part)] {
+        let guard = take(&*client, &LockOptions::new("k").part(held).ttl(60_000));
+        thread::scope(|scope| {
+            let options = LockOptions::new("k").part(wanted).wait(100_000);
+            let waiter = &waiter;
+            let served = scope.spawn(move || take(&**waiter, &options).release());
+            await_queue_length(hosted.primary(), 1);
+            assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
+            let released = served.join().expect("the waiter");
+            assert_eq!(released.expect("release"), ReleaseOutcome::Released);
+        });
     }
-    assert_remedy(client.resize(&semaphore, 3).expect_err("refused"));
     let error = refusal(&*client, &LockOptions::new("k").confirm(Confirm::replicas(1)));
     assert!(
         kind(&error) == Some(BackendErrorKind::Unsupported) && error.to_string().contains("WAIT"),
@@ -157,8 +164,10 @@ fn permits_and_confirm_name_their_remedy_on_tair(driver: &dyn Driver) {
     let direct = client_at(driver, hosted.primary().url());
     let _permit = take(&*direct, &semaphore);
     redis::cmd("SCRIPT").arg("FLUSH").exec(&mut hosted.primary().cli()).expect("SCRIPT FLUSH");
-    let error = client.holders(&semaphore).expect_err("refused");
-    assert!(error.to_string().contains("`script_check_enable` to 0"), "{error}");
+    assert_eq!(client.holders(&semaphore).expect("holders").len(), 1);
+    client.resize(&semaphore, 4).expect("resize");
+    let wider = LockOptions::new("k").part(Part::Permits { of: 4, count: 2 });
+    assert!(client.try_acquire(&wider).expect("no fault").is_some());
 }
 
 fn no_result_rests_on_a_replica(driver: &dyn Driver) {
@@ -206,7 +215,8 @@ fn no_result_rests_on_a_replica(driver: &dyn Driver) {
 
     hosted.proxy().once("SET lost", Fault::SwallowAndCut);
     let _own = take(&*clients[1], &LockOptions::new("lost").ttl(600_000).wait(100_000));
-    for read in ["GET", "EXGET", "PTTL"] {
+    assert_eq!(clients[0].waiters(b"lost").expect("a count"), 0);
+    for read in ["GET", "EXGET", "PTTL", "ZCARD"] {
         assert_eq!(hosted.proxy().count(read), 0, "{read} went to the replica");
     }
 }
@@ -287,6 +297,45 @@ fn leader_has_its_term_behind_twemproxy() {
     }
 }
 
+/// A lock's queue is on the shard of the lock, where a plain command on the queue's key would not look for it.
+#[expect(clippy::print_stderr, reason = "a server that is left out must not go unnoticed")]
+fn release_serves_the_queue_behind_twemproxy(driver: &dyn Driver) {
+    if let Err(missing) = Binary::Twemproxy.find() {
+        return eprintln!("SKIPPED: {missing}");
+    }
+    let shards = [(); 2].map(|()| Server::redis7().start().expect("a server"));
+    let mut clis = shards.each_ref().map(Server::cli);
+    let proxy = Twemproxy::start(shards.into()).expect("twemproxy");
+    for command_set in [CommandSet::Detect, CommandSet::Scripts] {
+        let (url, time) = (Some(proxy.url()), Some(HANG_TIMEOUT));
+        let config =
+            Config { url, connect: time, response: time, command_set, ..Config::default() };
+        let client = driver.client(&TestServer::memory(), &config).expect("a client");
+        for number in 0..8 {
+            let name = format!("{command_set:?}{number}");
+            let guard = take(&*client, &LockOptions::new(&name));
+            let key = Key::new(&name).expect("a key");
+            let holds = |cli: &mut redis::Connection| {
+                redis::cmd("EXISTS").arg(&name).query::<bool>(cli).expect("EXISTS")
+            };
+            let shard = usize::from(!holds(&mut clis[0]));
+            // A waiter that sends nothing more, with the longest lifetime that a record holds.
+            let entry =
+                QueueEntry::without_queue(&key, &Token::from_bytes("w"), Ttl::DEFAULT, None);
+            let (mode, lifetime) = (EnterMode::Join(None), Duration::from_micros(9_999_000));
+            let enter = Op::Enter(QueueEntry { mode, lifetime, offer: Ttl::DEFAULT, ..entry });
+            send(&mut clis[shard], &enter).expect("a place");
+            assert_eq!(client.waiters(name.as_bytes()).expect("a count"), 1, "{name}");
+            assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
+            assert_eq!(
+                send(&mut clis[shard], &Op::CountWaiters(key)),
+                Ok(Response::Waiters(0)),
+                "{name}"
+            );
+        }
+    }
+}
+
 /// Redis 7.0's clock advances during a script, and Valkey's does not.
 #[test]
 fn kept_expiry_of_a_tairstring_is_never_later() {
@@ -313,9 +362,7 @@ fn kept_expiry_of_a_tairstring_is_never_later() {
 #[test]
 fn tairstring_with_a_kept_expiry_ends_in_its_last_millisecond() {
     use tairlock_core::{
-        Key,
         dialect::{Capabilities, Exchange, Reply},
-        op::Op,
         value::{InitialVersion, NewValue, ValueAction, ValueOp, WriteId},
     };
 

@@ -12,9 +12,7 @@ use tairlock_core::{
     dialect::parse_queue_message,
     key::slot::{fence_key, queue_key, waiters_key},
     memory::{Health, Store},
-    op::{
-        Op, PermitHolder, PubSubChannel, QueueEntry, QueueEvent, QueueMessage, Response, WaiterId,
-    },
+    op::{EnterMode, Op, PermitHolder, PubSubChannel, QueueEntry, QueueMessage, Response},
     time::Timestamp,
 };
 use tairlock_tests::{HANG_TIMEOUT, Server, exchange::send, server::Builder};
@@ -136,20 +134,11 @@ impl Both<'_> {
         let ttl = Ttl::new(Duration::from_secs(draws.of(&[600, 1_200]))).expect("a TTL");
         let key = self.key.clone();
         let op = match draws.below(30) {
-            0..14 => {
-                // Nobody listens on a new channel.
-                let is_open = draws.below(4) > 0;
-                let channel =
-                    if is_open { self.channel.clone() } else { PubSubChannel::generate() };
-                let (fenced, is_refresh) = (draws.below(3) == 0, draws.below(3) == 0);
-                let fenced = fenced.then_some(FenceRetention::DEFAULT);
-                Op::Enter(QueueEntry { key, token, ttl, fenced, channel, is_refresh })
-            }
-            14..23 => {
+            0..14 => Op::Enter(self.entry(&token, ttl, draws)),
+            14..24 => {
                 let retain = (draws.below(5) == 0).then_some(ttl);
                 Op::Leave { key, token, retain }
             }
-            23 => Op::Decline { key, waiter: WaiterId::new(&token) },
             24 => Op::Acquire { key, token, ttl },
             25 => Op::AcquireFenced { key, token, ttl, retention: FenceRetention::DEFAULT },
             26 => Op::Release { key, token },
@@ -176,7 +165,7 @@ impl Both<'_> {
         }
         for (_, expected) in self.store.take_messages() {
             let message = self.next_message().map_err(|error| format!("{expected:?}: {error}"))?;
-            if message.clone().map(without_fence) != Some(without_fence(expected.clone())) {
+            if message.as_ref() != Some(&expected) {
                 return Err(format!("{message:?} in place of {expected:?}"));
             }
         }
@@ -192,6 +181,21 @@ impl Both<'_> {
             return Err(format!("other holders: {spec:?}, {answer:?}"));
         }
         Ok(())
+    }
+
+    fn entry(&self, token: &Token, ttl: Ttl, draws: &mut Draws) -> QueueEntry {
+        // A waiter listens, or is dead and has a channel on which nobody listens, or polls.
+        let own = Some(self.channel.clone());
+        let channel = draws.of(&[own.clone(), own, Some(PubSubChannel::generate()), None]);
+        let fenced = (draws.below(3) == 0).then_some(FenceRetention::DEFAULT);
+        let mode = match draws.below(8) {
+            0 => EnterMode::Try,
+            // Earlier than all other arrivals, by either clock.
+            1 => EnterMode::Join(Some(1_000_000 - draws.1)),
+            2..4 => EnterMode::Refresh,
+            _ => EnterMode::Join(None),
+        };
+        QueueEntry { mode, channel, ..QueueEntry::without_queue(&self.key, token, ttl, fenced) }
     }
 
     /// Returns the next message of this sequence. An earlier one may have left some.
@@ -244,8 +248,8 @@ fn is_earlier(
 ) -> bool {
     match (spec, answer) {
         (
-            Ok(Response::Queued { position, holder_ttl }),
-            Ok(Response::Queued { position: other, holder_ttl: left }),
+            Ok(Response::Queued { position, holder_ttl, .. }),
+            Ok(Response::Queued { position: other, holder_ttl: left, .. }),
         ) => position == other && left <= holder_ttl,
         _ => false,
     }
@@ -255,8 +259,8 @@ fn is_earlier(
 fn is_same(spec: &Result<Response, BackendError>, answer: &Result<Response, BackendError>) -> bool {
     match (spec, answer) {
         (
-            Ok(Response::Queued { position, holder_ttl }),
-            Ok(Response::Queued { position: other, holder_ttl: left }),
+            Ok(Response::Queued { position, holder_ttl, .. }),
+            Ok(Response::Queued { position: other, holder_ttl: left, .. }),
         ) => {
             let minutes = |left: &Option<Duration>| left.map(|left| (left.as_secs() + 30) / 60);
             position == other && minutes(holder_ttl) == minutes(left)
@@ -284,13 +288,4 @@ fn is_same(spec: &Result<Response, BackendError>, answer: &Result<Response, Back
         }
         _ => false,
     }
-}
-
-/// The message with a fence that does not depend on a clock.
-fn without_fence(message: QueueMessage) -> QueueMessage {
-    let event = match message.event {
-        QueueEvent::HandedOver { fence } => QueueEvent::HandedOver { fence: fence.map(|_| 1) },
-        event => event,
-    };
-    QueueMessage { event, ..message }
 }

@@ -6,8 +6,10 @@
 use std::{collections::BTreeMap, thread, time::Duration};
 
 use tairlock_core::{key::slot, op::PubSubChannel};
-use tairlock_sync::{DetachedLease, Key, KeyBuilder, Lock, LockGuard, LockKind, ReleaseOutcome};
-use tairlock_tests::{HANG_TIMEOUT, Server};
+use tairlock_sync::{
+    DetachedLease, Key, KeyBuilder, Lock, LockGuard, LockKind, ReleaseOutcome, WaitMode,
+};
+use tairlock_tests::{HANG_TIMEOUT, Server, real_time::wait_until};
 
 use crate::{await_waiter, builder, client, now, raw, redis, tair};
 
@@ -225,49 +227,78 @@ fn permits() {
     assert!(semaphore.try_acquire().expect("a reply").is_some());
 }
 
+/// Returns the token, the time of arrival and the record of the only waiter, once it `polls` or has a channel.
+fn entry_of_the_waiter(server: &Server, polls: bool) -> (String, f64, String) {
+    let (mut cli, mut found) = (server.cli(), None);
+    wait_until("a waiter", || {
+        let mut read = redis::pipe();
+        read.atomic().zrange_withscores(QUEUE, 0, -1).hgetall(WAITERS);
+        let (queue, mut records): (Vec<(String, f64)>, BTreeMap<String, String>) =
+            read.query(&mut cli).expect("EXEC");
+        let [(token, arrival)] = &queue[..] else { return false };
+        let record = records.remove(token).expect("a record");
+        found = (record.ends_with(":none") == polls).then(|| (token.clone(), *arrival, record));
+        found.is_some()
+    });
+    found.expect("it was found")
+}
+
 #[test]
 fn waiter_in_the_queue() {
     let server = redis();
-    let (holder, waiter) = (client(&server), client(&server));
-    let plain = [&holder, &waiter].map(|client| client.lock("order:42"));
-    let permits = [&holder, &waiter].map(|client| client.semaphore("order:42", 3).permits(2));
-    for ([held, wanted], count) in [(plain, ""), (permits, " 0000000002")] {
-        let guard = held.ttl(TTL).acquire().expect("a free lock");
-        thread::scope(|scope| {
-            let waiting =
-                scope.spawn(|| wanted.ttl(TTL).wait(HANG_TIMEOUT).acquire().expect("the lock"));
-            await_waiter(&holder, "order:42");
-            let queue: Vec<(String, f64)> =
-                raw(&server, &["ZRANGE", QUEUE, "0", "-1", "WITHSCORES"]);
-            let [(token, arrival)] = &queue[..] else { panic!("{queue:?}") };
-            assert_shape(&format!("{token} {arrival}"), &format!("web-1@{MILLIS}/{UUID} {MICROS}"));
-            let id = "?".repeat(40);
-            let record = format!(
-                "{MICROS} 3000000 {id}  PUBLISH 0000600000 0000000000{count} tairlock:client:{UUID}"
-            );
-            assert_shape(&fields(&server, WAITERS)[token], &record);
-            assert_eq!(keys(&server), ["order:42", QUEUE, WAITERS]);
-            drop(guard);
-            drop(waiting.join().expect("the waiter ends"));
-        });
-        server.flush();
+    let holder = client(&server);
+    for (mode, channel) in [(WaitMode::Push, UUID), (WaitMode::Poll, "none")] {
+        let waiter = builder(&server).wait_mode(mode).build().expect("a client");
+        let plain = [&holder, &waiter].map(|client| client.lock("order:42"));
+        let permits = [&holder, &waiter].map(|client| client.semaphore("order:42", 3).permits(2));
+        for ([held, wanted], count) in [(plain, ""), (permits, " 0000000002")] {
+            let guard = held.ttl(TTL).acquire().expect("a free lock");
+            thread::scope(|scope| {
+                let waiting =
+                    scope.spawn(|| wanted.ttl(TTL).wait(HANG_TIMEOUT).acquire().expect("the lock"));
+                let (token, arrival, record) = entry_of_the_waiter(&server, mode == WaitMode::Poll);
+                assert_shape(
+                    &format!("{token} {arrival}"),
+                    &format!("web-1@{MILLIS}/{UUID} {MICROS}"),
+                );
+                let id = "?".repeat(40);
+                let shape = format!(
+                    "{MICROS} ####### {id}  PUBLISH 000000#### 0000000000{count} tairlock:client:{channel}"
+                );
+                assert_shape(&record, &shape);
+                // The offer time has two round trips in it. Releases of 1832ad9 expect a lifetime of 3 s at most.
+                let [lifetime, offer] =
+                    [17..24, 75..85].map(|at| record[at].parse::<u64>().expect("digits"));
+                assert!((250..=1_000).contains(&offer), "{record}");
+                assert!((offer * 1_000..=2_000_000).contains(&lifetime), "{record}");
+                if mode == WaitMode::Push {
+                    assert_eq!(keys(&server), ["order:42", QUEUE, WAITERS]);
+                }
+                drop(guard);
+                drop(waiting.join().expect("the waiter ends"));
+            });
+            server.flush();
+        }
     }
 }
 
 /// Releases `lock` while a waiter of release 1832ad9 stands in the queue, and returns the message that the waiter receives.
-fn message_at_release(server: &Server, lock: &Lock, rest_of_record: &str) -> String {
+fn message_at_release(server: &Server, lock: &Lock, waits: bool, rest_of_record: &str) -> String {
     let mut connection = server.cli();
     let mut channel = connection.as_pubsub();
     channel.set_read_timeout(Some(HANG_TIMEOUT)).expect("a timeout");
     channel.subscribe("tairlock:client:old").expect("a subscription");
-    // A holder that had to wait looks at the queue when it releases.
-    let other = client(server);
-    raw::<()>(server, &["SET", "order:42", TOKEN, "PX", "600000"]);
+    // A holder that had to wait releases by the queue's script. Another one deletes the key first.
     let guard = thread::scope(|scope| {
-        let waiting = scope.spawn(|| lock.acquire().expect("the lock"));
-        await_waiter(&other, "order:42");
-        raw::<()>(server, &["DEL", "order:42"]);
-        waiting.join().expect("the waiter ends")
+        if waits {
+            raw::<()>(server, &["SET", "order:42", TOKEN, "PX", "600000"]);
+        }
+        let acquiring = scope.spawn(|| lock.acquire().expect("the lock"));
+        if waits {
+            await_waiter(&client(server), "order:42");
+            raw::<()>(server, &["DEL", "order:42"]);
+        }
+        acquiring.join().expect("the caller ends")
     });
     // Refreshed in the future, so that it is alive however busy the machine is. The ID is the SHA-1 of its token.
     let refreshed = now(server) + 600_000_000;
@@ -284,21 +315,27 @@ fn message_at_release(server: &Server, lock: &Lock, rest_of_record: &str) -> Str
 fn messages_to_a_waiter() {
     let server = redis();
     let lock = || client(&server).lock("order:42").ttl(TTL).wait(HANG_TIMEOUT);
-    let message = message_at_release(&server, &lock(), "0000600000 0000000000");
-    assert_eq!(message, "granted 0 bda55eb01505bf9c8d7684bcb0c1f1124f64efa9 order:42");
-    assert_eq!(raw::<String>(&server, &["GET", "order:42"]), "waiter");
+    for waits in [false, true] {
+        server.flush();
+        let message = message_at_release(&server, &lock(), waits, "0000600000 0000000000");
+        assert_eq!(message, "granted 0 bda55eb01505bf9c8d7684bcb0c1f1124f64efa9 order:42");
+        assert_eq!(raw::<String>(&server, &["GET", "order:42"]), "waiter");
+        // It takes the message for its grant, so it gets its whole TTL and no offer.
+        assert!(raw::<u64>(&server, &["PTTL", "order:42"]) > 300_000);
+    }
     assert_shape(&fields(&server, WAITERS)["since"], MICROS);
 
     server.flush();
     raw::<()>(&server, &["SET", FENCE, &format!("8000000000000000 {TOKEN}")]);
-    let message = message_at_release(&server, &lock(), "0000600000 0604800000");
+    let message = message_at_release(&server, &lock(), false, "0000600000 0604800000");
     assert_eq!(
         message,
         "granted 8000000000000001 bda55eb01505bf9c8d7684bcb0c1f1124f64efa9 order:42"
     );
 
     server.flush();
-    let message = message_at_release(&server, &lock().min_hold(TTL), "0000600000 0000000000");
+    let message =
+        message_at_release(&server, &lock().min_hold(TTL), false, "0000600000 0000000000");
     assert_eq!(message, "enter bda55eb01505bf9c8d7684bcb0c1f1124f64efa9 order:42");
 }
 

@@ -123,7 +123,7 @@ fn unreadable_waiter_aborts_no_release() {
             };
             let first = acquire(0);
             thread::scope(|scope| {
-                // A holder that had to wait looks at the queue when it releases.
+                // A holder that had to wait releases by the queue's script.
                 let second = scope.spawn(|| acquire(1));
                 await_waiter(&clients[0], "order:42");
                 drop(first);
