@@ -120,6 +120,11 @@ impl<'a> Exchange<'a> {
             }
             Op::Release { key, token } => (OpKind::Release, key, OpArgs::Token(token.clone())),
             Op::Inspect(key) => (OpKind::Inspect, key, OpArgs::None),
+            Op::CountWaiters(key) if capabilities.is_proxy() => {
+                let plain = sub(OpKind::CountWaiters, key, OpArgs::None);
+                let count = SubExchange { encoding: &waiters::COUNT, ..plain };
+                return Self::of(capabilities, vec![count], ReplyShape::One);
+            }
             Op::CountWaiters(key) => (OpKind::CountWaiters, key, OpArgs::None),
             Op::ForceRelease(key) => (OpKind::ForceRelease, key, OpArgs::None),
             Op::Resume { key, detached, token, ttl } => {

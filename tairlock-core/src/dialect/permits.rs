@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{
     Command, Decoded, Encoding, OpArgs, OpKind, OpParams, Reply,
-    lua::{Form, LuaScript, ScriptEncoding, lua_script, script_encoding},
+    lua::{Form, LuaScript, ScriptEncoding, decode_read, lua_script, script_encoding},
     queue::{self, queue_encoding},
     script,
 };
@@ -64,6 +64,7 @@ static RESIZE_SCRIPT_WITHOUT_HINTS: LuaScript = lua_script!(
 );
 static RENEW_SCRIPT: LuaScript = lua_script!("permits_record.lua", "permits_renew.lua");
 static RESUME_SCRIPT: LuaScript = lua_script!("permits_record.lua", "permits_resume.lua");
+static KIND_SCRIPT: LuaScript = lua_script!("permits_kind.lua");
 static HOLDERS_SCRIPT: LuaScript = lua_script!("permits_record.lua", "permits_inspect.lua");
 
 /// Acquires permits, or joins the queue.
@@ -92,6 +93,11 @@ pub(super) static RESIZE_WITHOUT_HINTS: ScriptEncoding = ScriptEncoding {
     is_without_hints: true,
     ..queue_encoding!(RESIZE_SCRIPT_WITHOUT_HINTS, with_number, on_resized)
 };
+/// Returns the kind of the lock, after `WRONGTYPE`.
+static KIND: ScriptEncoding =
+    script_encoding!(|params, form| KIND_SCRIPT.command(form, &[&params.key]), |params, reply| {
+        decode_read(reply, &Kind, |reply| Kind.decode(params, reply))
+    });
 /// Returns the holders, after `WRONGTYPE`.
 static HOLDERS: ScriptEncoding =
     script_encoding!(inspect, |_, reply| on_inspected(reply, Response::Holders));
@@ -110,7 +116,7 @@ pub(super) fn operation(op: &Op) -> Option<(OpKind, OpArgs)> {
 /// Returns the encoding that follows when a plain command of `kind` met a value that is no string; `None` if there is none.
 pub(super) fn after_wrong_type(kind: OpKind) -> Option<&'static dyn Encoding> {
     match kind {
-        OpKind::Acquire | OpKind::AcquireFenced | OpKind::Enter => Some(&Kind),
+        OpKind::Acquire | OpKind::AcquireFenced | OpKind::Enter => Some(&KIND),
         OpKind::Inspect => Some(&HOLDERS),
         OpKind::ForceRelease => Some(&FORCE_RELEASE),
         _ => None,
@@ -151,7 +157,7 @@ fn on_resized(_: &OpParams, reply: Reply) -> Decoded {
     }
 }
 
-/// `HGET k state` after `WRONGTYPE`: the kind of the lock, if it has permits.
+/// `HGET k state`, where no script runs: the kind of the lock, if it has permits.
 #[derive(Debug)]
 struct Kind;
 

@@ -1,9 +1,9 @@
-//! The list of a lock's waiters, as a script that only reads.
+//! The list and the number of a lock's waiters, as scripts that only read.
 
 use std::time::Duration;
 
 use super::{
-    Decoded, Reply,
+    Decoded, Encoding as _, Reply,
     lua::{LuaScript, ScriptEncoding, decode_read, lua_script, script_encoding},
     queue,
 };
@@ -14,6 +14,13 @@ use crate::{
 
 static SCRIPT: LuaScript =
     lua_script!("no_hints.lua", "next_fence.lua", "queue.lua", "list_waiters.lua");
+static COUNT_SCRIPT: LuaScript = lua_script!("count_waiters.lua");
+
+/// Counts the waiters behind a proxy, which may send a plain `ZCARD` to a replica or to another shard.
+pub(super) static COUNT: ScriptEncoding = script_encoding!(
+    |params, form| queue::script(&COUNT_SCRIPT, form, &params.key),
+    |params, reply| decode_read(reply, &queue::ZCard, |reply| queue::ZCard.decode(params, reply))
+);
 
 /// Lists the waiters. Where no script runs, they are only counted.
 pub(super) static LIST: ScriptEncoding = script_encoding!(

@@ -147,7 +147,12 @@ impl Store {
                 keys.iter().map(|key| self.apply(&Op::Inspect(key.clone()), now)).collect(),
             )),
             Op::ForceRelease(key) => match self.seen(key, now)? {
-                None => Ok(Response::KeyMissing),
+                None => {
+                    if self.writable().is_ok() {
+                        self.hand_over(key, LockKind::Exclusive, None, now);
+                    }
+                    Ok(Response::KeyMissing)
+                }
                 Some(seen) => {
                     self.writable()?;
                     self.keys.remove(key);

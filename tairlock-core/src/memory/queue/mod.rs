@@ -55,6 +55,9 @@ impl Store {
         now: Timestamp,
     ) -> Result<Response, BackendError> {
         let QueueEntry { key, token, mode, .. } = entry;
+        if self.waiters(key, now).is_some() {
+            self.writable()?;
+        }
         let is_foreign = self.is_foreign_queue(key, now);
         if *mode == EnterMode::Refresh {
             // A late refresh must not take the lock for a caller that has left.
