@@ -2,7 +2,7 @@
 
 use crate::{
     binaries::Binary,
-    conformance::Capability::{self, ClusterSlots, Permits, PlainReadsOfPrimary, Tracking},
+    conformance::Capability::{self, ClusterSlots, PlainReadsOfPrimary, Tracking},
     hosted::Hosted,
     proxy::Profile,
     server::{Builder, Server},
@@ -66,12 +66,12 @@ pub fn hosted_servers() -> Vec<HostedTarget> {
     let serverless = || Hosted::start(Server::valkey9(), Profile::Serverless);
     let integer_time = || Hosted::start(Server::redis7(), Profile::IntegerTime);
     vec![
-        stand_in("hosted: tair proxy", Hosted::tair, "tokio", &[Tracking, Permits]),
+        stand_in("hosted: tair proxy", Hosted::tair, "tokio", &[Tracking]),
         stand_in(
             "hosted: tair splitting",
             Hosted::tair_splitting,
             "blocking",
-            &[Tracking, Permits, PlainReadsOfPrimary],
+            &[Tracking, PlainReadsOfPrimary],
         ),
         stand_in("hosted: serverless", serverless, "tokio", &[Tracking]),
         stand_in("hosted: integer time", integer_time, "tokio", &[]),

@@ -11,6 +11,7 @@ mod inspect;
 mod loss;
 mod once;
 mod passing_on;
+mod permit_turns;
 mod permits;
 mod several;
 mod transactions;
@@ -212,6 +213,26 @@ const SINGLE_SERVER_CASES: &[(&str, Case)] = &[
     (
         "permits have holders fences and hold limits",
         permits::permits_have_holders_fences_and_hold_limits,
+    ),
+    (
+        "writer waits for the last of several readers",
+        permit_turns::writer_waits_for_the_last_of_several_readers,
+    ),
+    (
+        "readers are admitted when a writer expires",
+        permit_turns::readers_are_admitted_when_a_writer_expires,
+    ),
+    ("holders end each with its own ttl", permit_turns::holders_end_each_with_its_own_ttl),
+    ("dead reader ends beside a live one", permit_turns::dead_reader_ends_beside_a_live_one),
+    (
+        "large request is served by single releases",
+        permit_turns::large_request_is_served_by_single_releases,
+    ),
+    ("limit is reached under load", permit_turns::limit_is_reached_under_load),
+    ("lowered limit admits nobody above it", permit_turns::lowered_limit_admits_nobody_above_it),
+    (
+        "adopting caller accepts the number in use",
+        permit_turns::adopting_caller_accepts_the_number_in_use,
     ),
     ("detached permits are resumed once", passing_on::detached_permits_are_resumed_once),
     ("locks of all kinds are acquired together", several::locks_of_all_kinds_are_acquired_together),

@@ -19,12 +19,12 @@ use crate::{
 
 const SOON: Duration = Duration::from_secs(30);
 
-const fn permits(of: u32, count: u32) -> Part {
+pub(super) const fn permits(of: u32, count: u32) -> Part {
     Part::Permits { of, count }
 }
 
 /// Waits until so many callers stand in the server's queue.
-fn await_waiters(client: &dyn TestClient, options: &LockOptions, count: u64) {
+pub(super) fn await_waiters(client: &dyn TestClient, options: &LockOptions, count: u64) {
     wait_until("all callers stand in the queue", || {
         client.holders(options).expect("holders").waiting() >= count
     });

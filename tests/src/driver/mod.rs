@@ -277,6 +277,8 @@ pub struct LockOptions {
     pub confirm: Option<Confirm>,
     /// See the driver's `Lock`.
     pub name: Option<&'static str>,
+    /// See the driver's `Semaphore`.
+    pub adopts_permits: bool,
 }
 
 impl LockOptions {
@@ -296,6 +298,7 @@ impl LockOptions {
             min_hold,
             confirm: None,
             name: None,
+            adopts_permits: false,
         }
     }
 
@@ -321,6 +324,12 @@ impl LockOptions {
     #[must_use]
     pub fn part(self, part: Part) -> Self {
         Self { part, ..self }
+    }
+
+    /// Accepting the number of permits that the semaphore has.
+    #[must_use]
+    pub fn adopting(self) -> Self {
+        Self { adopts_permits: true, ..self }
     }
 
     /// With a fence.

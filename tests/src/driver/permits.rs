@@ -27,7 +27,8 @@ macro_rules! lock_of {
             Part::Read => lock_with!($client.rw_lock(&options.key), options).reader(),
             Part::Write => lock_with!($client.rw_lock(&options.key), options).writer(),
             Part::Permits { of, count } => {
-                lock_with!($client.semaphore(&options.key, of), options).permits(count)
+                let lock = lock_with!($client.semaphore(&options.key, of), options);
+                lock.adopt_permits(options.adopts_permits).permits(count)
             }
         }
     }};
@@ -56,6 +57,7 @@ macro_rules! permits {
             }
             Part::Permits { of, count } => {
                 let lock = lock_with!($client.semaphore(&options.key, of), options);
+                let lock = lock.adopt_permits(options.adopts_permits);
                 let $call = lock.$many(count);
                 $run?.$wrap(Guard::Lock)
             }
