@@ -3,10 +3,9 @@
 use tairlock_core::dialect::{Capabilities, Command, Exchange, Reply};
 use tairlock_core::memory::Health;
 
-use super::{external_write::ExternalWrite, sequence::OpStep, spec::Answer};
-
-/// The sources of all scripts that were sent so far.
-pub(super) type Scripts = std::collections::BTreeSet<Vec<u8>>;
+use super::{
+    external_write::ExternalWrite, sequence::OpStep, spec::Answer, waiting::prolong_entry,
+};
 
 /// An operation in progress.
 pub(super) struct InFlightOp<'a> {
@@ -31,8 +30,8 @@ impl<'a> InFlightOp<'a> {
 
     /// Returns the commands of the next round. They put the server into its condition before and restore it
     /// afterwards, because the next command belongs to another sequence.
-    pub(super) fn commands(&mut self, has_tairstring: bool, scripts: &Scripts) -> Vec<Command> {
-        let (mut before, mut after) = (Vec::new(), Vec::new());
+    pub(super) fn commands(&mut self, has_tairstring: bool) -> Vec<Command> {
+        let (mut before, mut own) = (Vec::new(), self.exchange.next_batch());
         if self.rounds == 1
             && let Some(external_write) = &self.op_step.concurrent_write
         {
@@ -40,14 +39,13 @@ impl<'a> InFlightOp<'a> {
             before.extend(external_write.commands(has_tairstring));
         }
         if self.rounds == 0 && self.op_step.scripts_flushed {
-            before.push(Command::new("SCRIPT").arg("FLUSH"));
-            let load = |source: &Vec<u8>| Command::new("SCRIPT").arg("LOAD").arg(source.as_slice());
-            after.extend(scripts.iter().map(load));
+            own = own.into_iter().map(with_unknown_digest).collect();
         }
         before.extend(set(self.op_step.condition, 1));
-        after.splice(0..0, set(self.op_step.condition, 0));
+        let mut after = Vec::from_iter(set(self.op_step.condition, 0));
+        after.extend(prolong_entry(&self.op_step.op.op));
         self.extra_commands = (before.len(), after.len());
-        before.into_iter().chain(self.exchange.next_batch()).chain(after).collect()
+        before.into_iter().chain(own).chain(after).collect()
     }
 
     /// Handles the replies of a round, and returns the answer if it is complete.
@@ -60,6 +58,16 @@ impl<'a> InFlightOp<'a> {
         self.rounds += 1;
         Ok(self.exchange.on_replies(own))
     }
+}
+
+/// Replaces the digest of a script by one that the server lacks. After `SCRIPT FLUSH`, the other sequences would need all scripts
+/// compiled again.
+fn with_unknown_digest(command: Command) -> Command {
+    if command.name() != "EVALSHA" {
+        return command;
+    }
+    let unknown = Command::new("EVALSHA").arg("0".repeat(40).as_str());
+    command.args().skip(2).fold(unknown, Command::arg)
 }
 
 /// Puts the server into the condition, or out of it.

@@ -5,8 +5,8 @@
 //! [`Exchange`](tairlock_core::dialect::Exchange). After every step the responses, the values and the
 //! times to live must agree. A sequence that fails is shrunk and reported with its seed.
 //!
-//! Add an operation in `op_generator.rs`, a write of another program in `external_write.rs`, and a server
-//! with its encodings in `target.rs`.
+//! Add an operation in `op_generator.rs`, or in `waiting.rs` if it concerns the queue. Add a write of another
+//! program in `external_write.rs`, and a server with its encodings in `target.rs`.
 
 mod external_write;
 mod fence;
@@ -18,7 +18,9 @@ mod sequence;
 mod sequence_run;
 mod spec;
 mod target;
+mod transaction;
 mod value;
+mod waiting;
 
 pub use plan::{Plan, check, detects};
 pub use sequence::Step;

@@ -1,4 +1,4 @@
-//! The operations and their keys: the only file to change for a new operation.
+//! The operations that need no queue, and the comparison of answers.
 
 use std::time::Duration;
 
@@ -12,7 +12,11 @@ use tairlock::{BackendErrorKind, Confirm, Key, Token, Ttl};
 use tairlock_core::op::{KeyState, Op, Renewal, Response};
 use tairlock_core::{FenceRetention, Permits, memory::Health};
 
-use super::{fence, spec::Answer, value};
+use super::{
+    fence,
+    spec::{Answer, is_same_time},
+    value,
+};
 
 /// An operation and its keys, in the order of its responses.
 #[derive(Clone, Debug)]
@@ -174,6 +178,16 @@ pub(super) fn answers_match(
         }
         (Ok(Response::Current(spec)), Ok(Response::Current(server))) => value::same(spec, server),
         (
+            Ok(Response::Values { found: spec, loss }),
+            Ok(Response::Values { found: server, loss: reason }),
+        ) => {
+            let same = |both: (&Option<_>, &Option<_>)| match both {
+                (Some(spec), Some(server)) => value::same(spec, server),
+                (spec, server) => spec == server,
+            };
+            (spec.len(), loss) == (server.len(), reason) && spec.iter().zip(server).all(same)
+        }
+        (
             Ok(Response::GrantedFenced { fence: spec, already_held }),
             Ok(Response::GrantedFenced { fence: server, already_held: as_well }),
         ) => already_held == as_well && fence::are_comparable(*spec, *server),
@@ -194,13 +208,10 @@ pub(super) fn answers_match(
 
 /// Whether the server's holder is the store's. The store's clock stops while the server's runs.
 fn same_holder(spec: &KeyState, server: &KeyState) -> bool {
-    let late = |(spec, server): (Duration, Duration)| {
-        server <= spec + super::spec::STEP_BACK && spec < server + Duration::from_secs(60)
-    };
     fence::without_clock_fence(spec.token.as_bytes())
         == fence::without_clock_fence(server.token.as_bytes())
         && spec.ttl.is_some() == server.ttl.is_some()
-        && spec.ttl.zip(server.ttl).is_none_or(late)
+        && spec.ttl.zip(server.ttl).is_none_or(|(spec, server)| is_same_time(spec, server))
 }
 
 /// Whether this answer only reports the stored value: no change, and no refusal for another reason.

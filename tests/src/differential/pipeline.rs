@@ -1,6 +1,6 @@
 //! Many sequences at once on one connection, each with its own keys, to save round trips.
 
-use std::sync::LazyLock;
+use std::{borrow::Cow, sync::LazyLock};
 
 use proptest::strategy::ValueTree as _;
 use redis::Value;
@@ -10,10 +10,10 @@ use tairlock_core::{
 };
 
 use super::{
-    in_flight_op::Scripts,
     sequence::{Step, draw},
     sequence_run::SequenceRun,
     target::{Dialect, Target},
+    waiting::CHANNEL,
 };
 use crate::{Server, test_server::Protocol};
 
@@ -21,9 +21,9 @@ use crate::{Server, test_server::Protocol};
 pub(super) struct Pipeline<'s> {
     target: &'s Target,
     dialect: Dialect,
-    _server: Server,
+    client: redis::Client,
     connection: redis::Connection,
-    scripts: Scripts,
+    _server: Server,
 }
 
 /// Sequences that together use every script.
@@ -45,8 +45,7 @@ impl<'s> Pipeline<'s> {
         };
         let client = redis::Client::open(url).expect("an address");
         let connection = client.get_connection().expect("a connection");
-        let scripts = Scripts::new();
-        Self { target, dialect, _server: server, connection, scripts }
+        Self { target, dialect, client, connection, _server: server }
     }
 
     /// As [`Pipeline::new`], with every script loaded on the server.
@@ -85,8 +84,19 @@ impl<'s> Pipeline<'s> {
     }
 
     /// Plays sequences concurrently; the first that fails ends them all.
-    pub(super) fn play(&mut self, sequences: &[(u64, &[Step])]) -> Result<(), Failure> {
+    pub(super) fn play<'a>(&mut self, sequences: &[(u64, &'a [Step])]) -> Result<(), Failure> {
         self.send(&vec![Command::new("FLUSHALL")]);
+        // Nobody reads the hints. A new connection each time keeps them from piling up.
+        let mut listener = self.client.get_connection().expect("a connection");
+        let subscribe = redis::cmd("SUBSCRIBE").arg(CHANNEL).get_packed_command();
+        listener.send_packed_command(&subscribe).expect("the server is there");
+        listener.recv_response().expect("a subscription");
+        let adapt = |&(seed, steps): &(u64, &'a [Step])| match self.dialect.has_hints() {
+            true => (seed, Cow::Borrowed(steps)),
+            false => (seed, steps.iter().map(Step::without_hints).collect()),
+        };
+        let adapted: Vec<_> = sequences.iter().map(adapt).collect();
+        let sequences: Vec<_> = adapted.iter().map(|(seed, steps)| (*seed, &**steps)).collect();
         let capabilities_of_each: Vec<Capabilities> =
             sequences.iter().map(|_| self.dialect.capabilities()).collect();
         let run = |(&(seed, steps), capabilities)| {
@@ -95,11 +105,10 @@ impl<'s> Pipeline<'s> {
         let mut runs: Vec<_> = sequences.iter().zip(&capabilities_of_each).map(run).collect();
         let mut open: Vec<&mut SequenceRun<'_>> = runs.iter_mut().collect();
         while !open.is_empty() {
-            let scripts = self.scripts.clone();
             let mut batch = Vec::new();
             let mut lengths = Vec::new();
             let mut takes_time = false;
-            open.retain_mut(|run| match run.commands(&scripts) {
+            open.retain_mut(|run| match run.commands() {
                 None => false,
                 Some(next) => {
                     lengths.push(next.commands.len());
@@ -151,9 +160,6 @@ impl<'s> Pipeline<'s> {
         if batch.is_empty() {
             return Vec::new();
         }
-        let whole = batch.iter().filter(|command| command.name() == "EVAL");
-        let sources = whole.filter_map(|command| command.args().nth(1).map(<[u8]>::to_vec));
-        self.scripts.extend(sources);
         let packed = pipeline(batch).get_packed_pipeline();
         self.connection.send_packed_command(&packed).expect("the server is there");
         let mut next = || match self.connection.recv_response() {

@@ -6,6 +6,7 @@ use tairlock::Key;
 use tairlock_core::memory::{Health, Store};
 use tairlock_core::{
     dialect::{Capabilities, Command, OpKind, Reply},
+    key::slot::queue_key,
     op::Op,
     time::Timestamp,
 };
@@ -13,11 +14,11 @@ use tairlock_core::{
 use super::{
     external_write::{age_permits, expire},
     fence::fence_keys,
-    in_flight_op::{InFlightOp, Scripts, refuse_errors},
-    op_generator::answers_match,
+    in_flight_op::{InFlightOp, refuse_errors},
+    op_generator::{KeyedOp, answers_match},
     sequence::{OpStep, Step, keys},
     spec::{Answer, StoredState, invariants},
-    value,
+    value, waiting,
 };
 
 /// The resolution of the server's clock.
@@ -38,8 +39,8 @@ pub(super) struct SequenceRun<'a> {
     /// The possible states of the store: more than one only after a concurrent write.
     stores: Vec<Store>,
     now: Timestamp,
-    /// The time at which the clocks of server and store last agreed.
-    synced: Instant,
+    /// The start, since which the server's clock has run and the store's has not.
+    began: Instant,
     keys: Vec<Key>,
 }
 
@@ -56,6 +57,9 @@ impl<'a> SequenceRun<'a> {
         capabilities: &'a Capabilities,
         has_tairstring: bool,
     ) -> Self {
+        let mut store = Store::new();
+        store.set_wall_clock(waiting::WALL_CLOCK, Timestamp::default());
+        store.subscribe(waiting::channel_called(waiting::CHANNEL));
         Self {
             seed,
             capabilities,
@@ -65,15 +69,15 @@ impl<'a> SequenceRun<'a> {
             steps,
             at: 0,
             in_flight: None,
-            stores: vec![Store::new()],
+            stores: vec![store],
             now: Timestamp::default(),
-            synced: Instant::now(),
-            keys: keys(seed).iter().cloned().chain(fence_keys(&keys(seed))).collect(),
+            began: Instant::now(),
+            keys: with_companions(&keys(seed)),
         }
     }
 
     /// Returns the commands to send next; `None` when the sequence is over and all keys were compared.
-    pub(super) fn commands(&mut self, scripts: &Scripts) -> Option<NextCommands> {
+    pub(super) fn commands(&mut self) -> Option<NextCommands> {
         if self.at > self.steps.len() {
             return None;
         }
@@ -87,7 +91,7 @@ impl<'a> SequenceRun<'a> {
                 let capabilities = self.capabilities;
                 let in_flight =
                     self.in_flight.get_or_insert_with(|| InFlightOp::new(op_step, capabilities));
-                in_flight.commands(self.has_tairstring, scripts)
+                in_flight.commands(self.has_tairstring)
             }
         };
         commands.extend(self.watched().iter().flat_map(StoredState::commands));
@@ -142,8 +146,7 @@ impl<'a> SequenceRun<'a> {
                     .concurrent_write
                     .iter()
                     .map(|external_write| external_write.key().clone());
-                let fences = fence_keys(&op_step.op.keys);
-                op_step.op.keys.iter().cloned().chain(fences).chain(others).collect()
+                with_companions(&op_step.op.keys).into_iter().chain(others).collect()
             }
         };
         watched.sort_by(|a, b| a.as_bytes().cmp(b.as_bytes()));
@@ -154,7 +157,7 @@ impl<'a> SequenceRun<'a> {
     /// Advances the store's clock, and gives the server's keys the same time to live.
     fn pass(&mut self, by: Duration) -> Vec<Command> {
         let then = self.now + by;
-        let mut commands = Vec::new();
+        let mut commands = keys(self.seed).map(|key| waiting::age_queue(&key, by)).to_vec();
         for key in &self.keys {
             let before = StoredState::in_store(&self.stores[0], key, self.now).time_left();
             commands.push(age_permits(key, by));
@@ -172,7 +175,6 @@ impl<'a> SequenceRun<'a> {
             }
         }
         self.now = then;
-        self.synced = Instant::now();
         commands
     }
 
@@ -199,12 +201,17 @@ impl<'a> SequenceRun<'a> {
             let spec = store.apply(&op_step.op.op, now);
             store.set_condition(Health::Ok);
             invariants(&op_step.op, &spec, &before, &store, now)?;
-            let alternatives = value::alternatives(&op_step.op.op, &before, op_step.condition, now);
+            let KeyedOp { op, keys } = &op_step.op;
+            let mut alternatives = value::alternatives(op, &before, op_step.condition, now);
+            alternatives.extend(waiting::alternative(op, &before, op_step.condition, now));
+            let has_queue = keys.iter().any(|key| before.expires(&queue_key(key), now).is_some());
             for (spec, mut store) in [(spec, store)].into_iter().chain(alternatives) {
                 if let Some(external_write) = external_write.filter(|_| !write_first) {
                     external_write.play(&mut store, now, self.in_tairstrings);
                 }
-                if answers_match(&spec, answer, op_step.condition, external_write.is_some()) {
+                if answers_match(&spec, answer, op_step.condition, external_write.is_some())
+                    || waiting::answers_match(op, &spec, answer, has_queue)
+                {
                     possible.push(store);
                 }
                 answers.push(spec);
@@ -219,7 +226,7 @@ impl<'a> SequenceRun<'a> {
 
     /// Checks that the server's keys equal the store's.
     fn compare(&mut self, watched: &[Key], replies_of_watched: Vec<Reply>) -> Result<(), String> {
-        let late = self.synced.elapsed() + GRAIN;
+        let late = self.began.elapsed() + GRAIN;
         let mut replies_of_watched = replies_of_watched.into_iter();
         let mut server = Vec::new();
         for key in watched {
@@ -242,4 +249,9 @@ impl<'a> SequenceRun<'a> {
         self.stores = vec![store.clone()];
         Ok(())
     }
+}
+
+/// Returns `keys`, and those of their fences and queues.
+fn with_companions(keys: &[Key]) -> Vec<Key> {
+    keys.iter().cloned().chain(fence_keys(keys)).chain(keys.iter().map(queue_key)).collect()
 }

@@ -6,7 +6,8 @@ use tairlock::{BackendError, BackendErrorKind, Key};
 use tairlock_core::memory::Store;
 use tairlock_core::{
     dialect::{Command, Reply},
-    op::Response,
+    key::slot::queue_key,
+    op::{Op, Response},
     time::Timestamp,
 };
 
@@ -18,6 +19,11 @@ use super::{
 
 /// The clock of Valkey 9 steps back now and then, also across a millisecond.
 pub(super) const STEP_BACK: Duration = Duration::from_millis(1);
+
+/// Whether a remaining time on the server is that of the store, whose clock stops while the server's runs.
+pub(super) fn is_same_time(spec: Duration, server: Duration) -> bool {
+    server <= spec + STEP_BACK && spec < server + Duration::from_secs(60)
+}
 
 /// The result of an operation.
 pub(super) type Answer = Result<Response, BackendError>;
@@ -113,7 +119,7 @@ pub(super) fn invariants(
 ) -> Result<(), String> {
     let answers: Vec<&Answer> = match spec {
         Ok(Response::Batch(answers)) => answers.iter().collect(),
-        one => vec![one],
+        one => vec![one; op.keys.len()],
     };
     for key in &op.keys {
         let of_key = op.keys.iter().zip(&answers).filter(|(of, _)| *of == key);
@@ -124,7 +130,11 @@ pub(super) fn invariants(
         {
             return Err(format!("{key:?} is a lock and never expires"));
         }
-        if !responses.iter().any(|response| changes(response)) && stored(before) != stored(after) {
+        // A claim prolongs its lease, and every script of a queue offers what is free.
+        let may_change = responses.iter().any(|response| changes(response))
+            || matches!((&op.op, spec), (Op::Enter(_), Ok(Response::AlreadyHeld)))
+            || before.expires(&queue_key(key), now).is_some();
+        if !may_change && stored(before) != stored(after) {
             return Err(format!("{spec:?} changed {key:?}"));
         }
     }

@@ -6,6 +6,9 @@ use tairlock_core::dialect::{Capabilities, OpKind};
 
 use crate::{Server, server::Builder, targets::tair};
 
+/// The encoding of the scripts of a queue behind a proxy.
+const WITHOUT_HINTS: &str = "EVALSHA without hints";
+
 /// A server and the encodings that it supports.
 #[derive(Clone, Debug)]
 pub struct Target {
@@ -235,8 +238,8 @@ impl Target {
         self.encodings.iter().find(misdetected).map(|(kind, _)| *kind)
     }
 
-    /// Returns its dialects: one of the best encodings, one of the second best, and so on, and one that begins
-    /// without detection and learns from replies.
+    /// Returns its dialects: one of the best encodings, one of the second best, and so on, one of a proxy, and
+    /// one that begins without detection and learns from replies.
     #[must_use]
     pub fn dialects(&self) -> Vec<Dialect> {
         let most =
@@ -248,7 +251,13 @@ impl Target {
             let chosen = |&(kind, encodings)| encoding(encodings).map(|encoding| (kind, encoding));
             Dialect(self.encodings.iter().filter_map(chosen).collect())
         };
-        (0..most).map(rank).chain([Dialect(Vec::new())]).collect()
+        let mut proxy = rank(0);
+        for (kind, encoding) in &mut proxy.0 {
+            if kind.encodings().iter().any(|it| it.name() == WITHOUT_HINTS) {
+                *encoding = WITHOUT_HINTS;
+            }
+        }
+        (0..most).map(rank).chain([proxy, Dialect(Vec::new())]).collect()
     }
 }
 
@@ -268,9 +277,16 @@ impl Dialect {
         let undetected = Capabilities::default();
         let found = |(kind, encodings): &(OpKind, &[&str])| {
             let encoding = capabilities.encoding(*kind).name();
-            encodings.contains(&encoding) || encoding == undetected.encoding(*kind).name()
+            encodings.contains(&encoding)
+                || encoding == undetected.encoding(*kind).name()
+                || self.0.contains(&(*kind, encoding))
         };
         self.is_used_by(capabilities) && target.encodings.iter().all(found)
+    }
+
+    /// Whether its scripts send hints to waiters.
+    pub(super) fn has_hints(&self) -> bool {
+        !self.0.contains(&(OpKind::Leave, WITHOUT_HINTS))
     }
 
     pub(super) fn capabilities(&self) -> Capabilities {

@@ -111,5 +111,5 @@ pub(super) fn foreign() -> StoredValue {
 
 /// Whether this response is about a value and comes with a change of its key.
 pub(super) const fn changes(response: &Response) -> bool {
-    matches!(response, Response::Written(_) | Response::Removed)
+    matches!(response, Response::Written(_) | Response::Removed | Response::Committed)
 }
