@@ -419,3 +419,29 @@ async fn thousand_callers_of_a_cold_key_compute_it_once() {
     let results: Result<Vec<_>, _> = tasks.join_all().await.into_iter().collect();
     assert_eq!((results.expect("results"), runs.load(Ordering::SeqCst)), (vec![0; 1_000], 1));
 }
+
+/// A program may end as soon as it has the result, and the next waiter would then wait for the TTL.
+#[test]
+fn waiter_for_a_result_has_released_the_lock_when_it_returns() {
+    let server = Server::redis7().start().expect("a server");
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let connect = |url: String| {
+        let builder = tairlock::Client::builder().url(url).response_timeout(HANG_TIMEOUT);
+        runtime.block_on(builder.build()).expect("a client")
+    };
+    let (worker, waiter) = (connect(server.url()), connect(proxy.url()));
+    proxy.delay(Duration::from_millis(30));
+    let (work, latecomer) = (worker.once::<u32>("k"), waiter.once::<u32>("k").wait(HANG_TIMEOUT));
+    let mut waiting = None;
+    let first = work.run(|_| async {
+        let wait = async move { latecomer.run(|_| async { Ok::<_, Error>(2) }).await };
+        waiting = Some(runtime.spawn(wait));
+        while worker.waiters("k").await? == 0 {}
+        Ok::<_, Error>(1)
+    });
+    assert_eq!(runtime.block_on(first).expect("a result"), 1);
+    let second = runtime.block_on(waiting.expect("a task")).expect("no panic");
+    assert_eq!(second.expect("a result"), 1);
+    assert_eq!(redis::cmd("EXISTS").arg("k").query(&mut server.cli()), Ok(0));
+}

@@ -42,25 +42,30 @@ pub async fn admit<R, T, E: From<Error>>(
             Some(Err(_)) => LockStatus::Busy,
         };
         // In a block of its own, so that the future does not hold a `T`.
-        let unknown = {
+        let needless = {
             let progress = match &found {
                 None => Progress::Missing,
                 Some(found) => result_of(found)?.map_or(Progress::Begun, Progress::Done),
             };
             match (verdict(progress, status, reruns), acquired.take()) {
+                (Verdict::Replay(_), Some(Ok(guard))) => Some((guard, true)),
                 (Verdict::Replay(result), _) => return Ok(Admitted::Replay(result)),
                 (Verdict::Run, Some(Ok(guard))) => {
                     let locked = LockedRecord { guard, record: record.clone(), earlier: found };
                     return Ok(Admitted::Run(Box::new(locked)));
                 }
                 (Verdict::InProgress, Some(Err(error))) => return Ok(Admitted::InProgress(error)),
-                (Verdict::Unknown, Some(Ok(guard))) => Some(guard),
+                (Verdict::Unknown, Some(Ok(guard))) => Some((guard, false)),
                 _ => None,
             }
         };
-        if let Some(guard) = unknown {
-            // Awaited, because a next caller that does not wait would take the lock for a run in progress.
+        if let Some((guard, has_result)) = needless {
+            // Not dropped: a next caller that does not wait would take the lock for a run in progress, and a program that ends
+            // now would leave it to its TTL.
             _ = guard.release().await;
+            if has_result {
+                continue;
+            }
             return Ok(Admitted::Unknown);
         }
         acquired = match lock.acquire().await {
