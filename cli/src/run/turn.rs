@@ -18,8 +18,8 @@ use crate::{
 /// The result of a command is that it has succeeded. It is stored as JSON stores `()`, so a program can share the key.
 const SUCCESS: Codec<()> = Codec::new("a success", |()| Ok(b"null".to_vec()), |_| Ok(()));
 
-/// The longest time that the library keeps a result. Its years have 365 days, so `100y` and `forever` are beyond it.
-const LONGEST_KEEP: Duration = Duration::from_secs(100 * 365 * 86_400);
+/// The longest time that the library keeps a result. It stands for `forever`.
+const LONGEST_KEEP: Duration = Duration::from_secs(36_525 * 86_400);
 
 /// The right to run the command.
 #[derive(Debug)]

@@ -79,7 +79,8 @@ impl From<Duration> for Expiry {
 }
 
 impl Expiry {
-    const LONGEST: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+    /// 100 years as `100y` counts them.
+    const LONGEST: Duration = Duration::from_secs(36_525 * 24 * 60 * 60);
 
     /// Rounds down to whole milliseconds, and checks the range.
     ///

@@ -35,7 +35,7 @@ const TIMEOUT: DurationRange =
 
 const EXPIRE: DurationRange = DurationRange {
     option: "expire",
-    millis: 1..=100 * 365 * 86_400_000,
+    millis: 1..=36_525 * 86_400_000,
     range: "1 ms to 100 years",
 };
 

@@ -35,7 +35,7 @@ option_table! {
 
 const KEEP: DurationRange = DurationRange {
     option: "keep",
-    millis: 1..=100 * 365 * 86_400_000,
+    millis: 1..=36_525 * 86_400_000,
     range: "1 ms to 100 years",
 };
 
