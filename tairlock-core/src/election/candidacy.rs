@@ -15,8 +15,8 @@ const QUIET: Duration = Duration::from_secs(60);
 
 /// One campaign: acquires, until one is granted, the wait is over, or an error comes that time does not cure.
 ///
-/// An acquire waits for a server that is away, but reports an absent replica or a full server at once. Every candidate meets
-/// that same error, so if it ended their campaigns, nobody would be left to lead afterwards.
+/// An acquire waits for a server that is away, but reports an absent replica, a full server or an outdated token at once. Every
+/// candidate meets that same error, so if it ended their campaigns, nobody would be left to lead afterwards.
 #[derive(Debug)]
 pub struct Candidacy {
     options: LockOptions,
@@ -55,8 +55,10 @@ impl Candidacy {
                 never_expires,
             });
         }
-        let kind = error.backend_error().map(|error| error.kind());
-        let may_pass = error.is_transient() || kind == Some(BackendErrorKind::OutOfMemory);
+        let may_pass = error.is_transient()
+            || error.backend_error().is_some_and(|error| {
+                error.kind() == BackendErrorKind::OutOfMemory || error.awaits_credentials()
+            });
         if !may_pass || self.remaining(now) <= PAUSE {
             return Err(error);
         }
@@ -86,7 +88,9 @@ mod tests {
         let (key, began) = (Key::new("k").unwrap(), Timestamp::default());
         let at = |secs| began + Duration::from_secs(secs);
         let absent = Error::NotReplicated { key: key.clone(), acked: 0, required: 1 };
-        for error in [absent, refusal("OOM"), refusal("LOADING")] {
+        let error = BackendError::outdated_credentials("rejected".to_owned());
+        let outdated = Error::Backend { key: None, operation: Operation::Acquire, error };
+        for error in [absent, outdated, refusal("OOM"), refusal("LOADING")] {
             let mut endless = Candidacy::new(campaign(key.clone()), began);
             assert_eq!(endless.retry_at(error.clone(), at(86_400)).ok(), Some(at(86_401)));
             assert!(endless.retry_at(refusal("NOPERM"), at(86_401)).is_err());

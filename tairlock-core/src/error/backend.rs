@@ -48,6 +48,8 @@ pub struct BackendError {
     is_ambiguous: bool,
     /// Whether the server reported that it is a replica.
     is_readonly_replica: bool,
+    /// Whether the server rejected credentials that a callback may yet replace.
+    awaits_credentials: bool,
     text: Arc<str>,
 }
 
@@ -55,7 +57,13 @@ impl BackendError {
     /// Creates an error of a command that was not executed.
     pub fn new(kind: BackendErrorKind, text: impl Into<String>) -> Self {
         let text = text.into().into();
-        Self { kind, is_ambiguous: false, is_readonly_replica: false, text }
+        Self {
+            kind,
+            is_ambiguous: false,
+            is_readonly_replica: false,
+            awaits_credentials: false,
+            text,
+        }
     }
 
     /// Creates an error of a command whose outcome is ambiguous: it was sent, and may have been executed.
@@ -105,6 +113,16 @@ impl BackendError {
     #[must_use]
     pub const fn is_readonly_replica(&self) -> bool {
         self.is_readonly_replica
+    }
+
+    /// Returns the rejection of credentials that a callback may yet replace.
+    #[cfg(any(feature = "redis", test))]
+    pub(crate) fn outdated_credentials(text: String) -> Self {
+        Self { awaits_credentials: true, ..Self::new(BackendErrorKind::Auth, text) }
+    }
+
+    pub(crate) const fn awaits_credentials(&self) -> bool {
+        self.awaits_credentials
     }
 
     /// Returns whether a node of a cluster refused a command on several keys (`TRYAGAIN`), because their slot is moving.

@@ -258,7 +258,7 @@ impl Login {
             None => "that the callback returned; check that they are current".to_owned(),
         };
         let text = format!("{address}the server rejected the user name or the password {source}");
-        BackendError::new(BackendErrorKind::Auth, text)
+        BackendError::outdated_credentials(text)
     }
 }
 

@@ -22,6 +22,7 @@ for_either_driver!(
     lease_and_term_outlast_rotations_under_sentinels,
     lease_outlasts_rotations_on_a_quorum,
     open_connections_log_in_again_before_the_token_ends,
+    campaign_outlasts_a_late_token,
     ended_login_fails_no_call,
     failed_callback_costs_no_lease,
     errors_name_the_callback_and_show_no_password,
@@ -157,6 +158,22 @@ fn open_connections_log_in_again_before_the_token_ends(driver: &dyn Driver) {
         proxy.count("AUTH app secret-2") == 2
     });
     assert_eq!(proxy.accepted(), opened);
+}
+
+fn campaign_outlasts_a_late_token(driver: &dyn Driver) {
+    let (servers, file) = ([with_user().start().expect("a server")], PasswordFile::new());
+    let client = file.client(driver, Endpoint::Url(url(&servers[0]))).expect("a client");
+    change_user(&servers, "resetpass");
+    cut(&servers);
+    std::thread::scope(|scope| {
+        let campaign = scope.spawn(|| client.campaign(&ElectionOptions::new("leader")).map(drop));
+        // In this time, the campaign has met the same error.
+        let is_rejected = || client.acquire(&LockOptions::new("other")).is_err();
+        assert!((0..3).all(|_| is_rejected()));
+        change_user(&servers, ">secret-1");
+        file.write("secret-1");
+        campaign.join().expect("a thread").expect("a term");
+    });
 }
 
 fn ended_login_fails_no_call(driver: &dyn Driver) {
