@@ -44,6 +44,7 @@ impl ClientState {
     pub fn new(options: ClientOptions, seed: u64) -> Self {
         let ClientOptions { prefix, label, timeouts, confirm, fence_retention, clock, .. } =
             options;
+        crate::key::slot::prepare_tags();
         Self {
             keys: Arc::default(),
             values: Arc::default(),

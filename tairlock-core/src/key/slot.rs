@@ -2,6 +2,8 @@
 
 use std::sync::LazyLock;
 
+use crc16::CrcType;
+
 use crate::Key;
 
 /// The number of slots in a cluster.
@@ -59,7 +61,7 @@ pub fn is_companion_key(key: &[u8]) -> bool {
 /// Returns a further key of a lock. The key is in the lock's slot, and no two locks share it.
 ///
 /// The lock's key in braces would not always be in that slot, for example for `a}b`. Its tag is instead a number that
-/// hashes to the slot. The first call computes the numbers of all slots.
+/// hashes to the slot.
 fn companion_key(key: &Key, name: &str) -> Key {
     let mut digits = itoa::Buffer::new();
     Key::internal(companion_parts(digits.format(slot_tag(key)), key, name).concat())
@@ -70,10 +72,16 @@ pub(crate) fn companion_parts<'a>(tag: &'a str, key: &'a Key, name: &'a str) -> 
     [b"{", tag.as_bytes(), b"}:tairlock:", name.as_bytes(), b":", key.as_bytes()]
 }
 
+static TAGS: LazyLock<Vec<u32>> = LazyLock::new(hash_tags);
+
+/// Computes the tags of all slots now, so that the first release does not spend its timeout on that.
+pub(crate) fn prepare_tags() {
+    LazyLock::force(&TAGS);
+}
+
 /// Returns the number whose decimal digits, as a hash tag, lead to the slot of `key`.
 #[must_use]
 pub fn slot_tag(key: &Key) -> u32 {
-    static TAGS: LazyLock<Vec<u32>> = LazyLock::new(hash_tags);
     TAGS[usize::from(slot(key.as_bytes()))]
 }
 
@@ -82,9 +90,13 @@ fn hash_tags() -> Vec<u32> {
     const NONE: u32 = u32::MAX;
     let mut tags = vec![NONE; usize::from(SLOTS)];
     let mut left = tags.len();
+    // The checksum of a number continues that of the number without its last digit.
+    let mut checksums: Vec<u16> = Vec::new();
     for number in 0..NONE {
-        let tag =
-            &mut tags[usize::from(crc16(itoa::Buffer::new().format(number).as_bytes()) % SLOTS)];
+        let start = if number < 10 { 0 } else { checksums[number as usize / 10] };
+        let checksum = crc16::XMODEM::update(start, &[b'0' + (number % 10) as u8]);
+        checksums.push(checksum);
+        let tag = &mut tags[usize::from(checksum % SLOTS)];
         if *tag == NONE {
             *tag = number;
             left -= 1;
@@ -118,6 +130,17 @@ mod tests {
         ] {
             assert_eq!(slot(key), crc16(of) % SLOTS, "{}", key.escape_ascii());
         }
+    }
+
+    /// The tags are part of the names of stored keys.
+    #[test]
+    fn tag_is_the_smallest_number_of_its_slot() {
+        let mut is_seen = vec![false; usize::from(SLOTS)];
+        for number in 0..=TAGS.iter().copied().max().unwrap() {
+            let slot = usize::from(slot(number.to_string().as_bytes()));
+            assert_eq!(TAGS[slot] == number, !std::mem::replace(&mut is_seen[slot], true));
+        }
+        assert!(!is_seen.contains(&false));
     }
 
     #[test]
