@@ -20,6 +20,9 @@ const SHORT_RUN: Duration = Duration::from_millis(12);
 const LONG_GAP: Duration = Duration::from_millis(150);
 const LONG_RUN: Duration = Duration::from_secs(1);
 
+/// The hold below which a client with queues remembers nothing. A loop of such holds leaves the lock free much of the time.
+pub(super) const BRIEF_HOLD: Duration = Duration::from_millis(2);
+
 /// The number of keys after which the oldest as many are forgotten.
 const GENERATION: usize = 512;
 
@@ -36,6 +39,11 @@ impl KeyHistory {
     /// Returns whether the lock was busy a moment ago.
     pub(crate) fn is_contended(&self, now: Timestamp) -> bool {
         now < self.contended_until
+    }
+
+    /// Returns whether the client has held the lock for long, and until a moment ago.
+    pub(crate) fn is_looping(&self, now: Timestamp) -> bool {
+        self.long_run >= LONG_RUN && now < self.released_at + LONG_GAP
     }
 
     /// Returns the time until which a caller without a queue leaves the lock to others. `jitter` is below 2 ms. Where others

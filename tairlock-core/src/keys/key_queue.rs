@@ -46,8 +46,16 @@ pub(crate) enum LineOutcome {
     Busy,
     /// The last request failed.
     Failed(BackendError),
-    /// No response has come.
+    /// No request has ended.
     Silent,
+}
+
+/// The start of a caller's hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Hold {
+    pub(super) since: Timestamp,
+    /// Whether it could stand in no queue, and so owes gaps to other clients.
+    pub(super) has_polled: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,8 +63,7 @@ enum Role {
     /// With the terms on which it takes over the lease of the holder ahead.
     Behind(Option<LeaseTerms>),
     Head,
-    /// With the time of its grant, if it stood in no queue, and so owes gaps to other clients.
-    Holder(Option<Timestamp>),
+    Holder(Hold),
     Independent,
 }
 
@@ -72,7 +79,7 @@ struct Caller {
     suspected_since: Option<Timestamp>,
     /// Whether the callers behind no longer wait for it.
     is_passed: bool,
-    responses_at_join: u64,
+    outcomes_at_join: u64,
     waiter: Option<WaiterId>,
     /// Its time of arrival on the server, if it waits for permits.
     arrival: Option<u64>,
@@ -105,8 +112,8 @@ pub(super) struct KeyQueue {
     /// The line's time of arrival on the server. Each head enters with it, until one gets the lock. Otherwise no caller of a busy
     /// client would reach the front of a queue that is longer than its wait.
     arrival: Option<u64>,
-    /// The number of responses to these callers, and the error of the last request if it failed.
-    responses: u64,
+    /// The number of these callers' requests that have ended, and the error of the last one if it failed.
+    outcomes: u64,
     error: Option<BackendError>,
 }
 
@@ -118,7 +125,7 @@ impl KeyQueue {
             is_in_flight: false,
             suspected_since: None,
             is_passed: false,
-            responses_at_join: self.responses,
+            outcomes_at_join: self.outcomes,
             waiter: None,
             arrival: None,
             rests_from: Timestamp::NEVER,
@@ -252,18 +259,18 @@ impl KeyQueue {
     pub(super) fn stop_waiting(&mut self, number: u64) -> LineOutcome {
         let Some(caller) = self.callers.get_mut(&number) else { return LineOutcome::Silent };
         caller.role = Role::Behind(None);
-        let has_response = self.responses > caller.responses_at_join;
+        let has_outcome = self.outcomes > caller.outcomes_at_join;
         let is_held = |first: &Caller| matches!(first.role, Role::Holder(_));
         match &self.error {
-            Some(error) => LineOutcome::Failed(error.clone()),
-            None if has_response || self.first_in_line().is_some_and(is_held) => LineOutcome::Busy,
-            None => LineOutcome::Silent,
+            Some(error) if has_outcome => LineOutcome::Failed(error.clone()),
+            _ if has_outcome || self.first_in_line().is_some_and(is_held) => LineOutcome::Busy,
+            _ => LineOutcome::Silent,
         }
     }
 
     /// Records the outcome of a request, for the callers behind.
     pub(super) fn record_outcome(&mut self, error: Option<&BackendError>) {
-        self.responses += u64::from(error.is_none());
+        self.outcomes += 1;
         self.error = error.cloned();
     }
 
@@ -314,11 +321,11 @@ impl KeyQueue {
         first.inspect(|caller| wakeups.hint(&caller.signal));
     }
 
-    /// Records a grant. `polled_at` is its time if the caller stood in no queue.
+    /// Records a grant. `has_polled` is whether the caller could stand in no queue.
     pub(super) fn record_grant(
         &mut self,
         number: u64,
-        polled_at: Option<Timestamp>,
+        has_polled: bool,
         now: Timestamp,
         wakeups: &mut Wakeups,
     ) {
@@ -326,7 +333,7 @@ impl KeyQueue {
         let Some(caller) = self.callers.get_mut(&number) else { return };
         if caller.role != Role::Independent {
             (caller.role, caller.suspected_since, caller.is_passed) =
-                (Role::Holder(polled_at), None, false);
+                (Role::Holder(Hold { since: now, has_polled }), None, false);
             self.arrival = None;
             self.watchers.remove(&number);
             return;
@@ -339,12 +346,15 @@ impl KeyQueue {
         }
     }
 
-    /// Returns the time of a holder's grant, if it stood in no queue.
-    pub(super) fn polled_at(&self, number: u64) -> Option<Timestamp> {
-        match self.callers.get(&number)?.role {
-            Role::Holder(polled_at) => polled_at,
-            _ => None,
-        }
+    /// Records that a holder's release begins, and returns its hold.
+    ///
+    /// It holds up the line again until the release is answered. Otherwise the next caller's attempt arrives between the delete
+    /// and *leave*, and passes the server's queue.
+    pub(super) fn end_hold(&mut self, number: u64) -> Option<Hold> {
+        let caller = self.callers.get_mut(&number)?;
+        let Role::Holder(hold) = caller.role else { return None };
+        (caller.suspected_since, caller.is_passed) = (None, false);
+        Some(hold)
     }
 
     /// Returns the next caller in the line if it takes over the lease of `holder`, which has these `terms`.

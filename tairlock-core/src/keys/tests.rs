@@ -103,6 +103,17 @@ fn long_holder_is_passed_and_its_release_is_told() {
 }
 
 #[test]
+fn holder_that_was_passed_holds_up_the_line_during_its_release() {
+    let keys = Arc::default();
+    let [holder, impatient] = line(&keys);
+    assert!(holder.take_grant(&token("t"), false, at(0)));
+    assert!(!is_head(&impatient, 10) && is_head(&impatient, 260));
+    drop(impatient);
+    holder.end_hold(None, at(1_000));
+    assert!(!is_head(&Ticket::new(&keys, &LockOptions::new(key())), 1_020));
+}
+
+#[test]
 fn outcome_is_that_of_the_last_request() {
     let keys = Arc::default();
     let [a, b] = line(&keys);
@@ -115,6 +126,8 @@ fn outcome_is_that_of_the_last_request() {
     assert!(matches!(outcome(&newcomer()), LineOutcome::Silent), "nothing was said since it came");
     assert!(a.take_grant(&token("t"), false, at(0)));
     assert!(matches!(outcome(&newcomer()), LineOutcome::Busy), "the lock is held");
+    b.record_error(&BackendError::new(BackendErrorKind::Unreachable, "gone"));
+    assert!(matches!(outcome(&newcomer()), LineOutcome::Busy), "the error came before the caller");
 }
 
 #[test]

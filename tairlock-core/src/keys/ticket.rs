@@ -6,8 +6,8 @@ use event_listener::EventListener;
 
 use super::{
     GRACE, Keys, Table,
-    history::KeyHistory,
-    key_queue::{KeyQueue, LineOutcome, Rank},
+    history::{BRIEF_HOLD, KeyHistory},
+    key_queue::{Hold, KeyQueue, LineOutcome, Rank},
     signal::{News, Signal, Wakeups},
     stakes::Withdrawn,
     transfer::{LeaseTerms, LeaseTransfer},
@@ -130,7 +130,7 @@ impl Ticket {
         self.change(|table, number, wakeups| {
             // A lease that has ended needs no release: its key is about to expire.
             if let Some(lease) = table.stakes.take_lease(number).filter(|it| now < it.valid_until) {
-                self.queue(table).record_grant(number, None, now, wakeups);
+                self.queue(table).record_grant(number, false, now, wakeups);
                 return Turn::Lease(lease);
             }
             let queue = self.queue(table);
@@ -195,7 +195,7 @@ impl Ticket {
                 return false;
             }
             table.stakes.remove(number);
-            self.queue(table).record_grant(number, has_polled.then_some(now), now, wakeups);
+            self.queue(table).record_grant(number, has_polled, now, wakeups);
             self.remove_unused(table);
             true
         })
@@ -263,9 +263,11 @@ impl Ticket {
         now: Timestamp,
     ) -> bool {
         self.change(|table, number, _| {
-            let Some(queue) = table.queues.get(&self.key) else { return false };
-            if let Some(granted_at) = queue.polled_at(number) {
-                table.histories.entry(&self.key).record_hold(granted_at, now);
+            let Some(queue) = table.queues.get_mut(&self.key) else { return false };
+            if let Some(Hold { since, has_polled }) = queue.end_hold(number)
+                && (has_polled || now.since(since) >= BRIEF_HOLD)
+            {
+                table.histories.entry(&self.key).record_hold(since, now);
             }
             let Some((lease, deadline)) = lease else { return false };
             let Some(next) = queue.successor(number, lease.terms) else { return false };

@@ -12,9 +12,9 @@
 //!
 //! # When a caller asks
 //!
-//! Its first attempt is a plain one. If the lock is busy, it sends *enter*, which stores an entry in the server's queue. It repeats
-//! that after each hint, at the times that `queue.rs` lists, and at its deadline. Where it has no queue, it repeats the plain
-//! attempt at the times of `wait.rs`.
+//! Its first attempt is usually a plain one. If the lock is busy, it sends *enter*: one script that claims an offer, or takes a free
+//! lock for which nobody waits, or else stores an entry in the server's queue. It repeats that after each hint, at the times that
+//! `queue.rs` lists, and at its deadline. Where it has no queue, it repeats the plain attempt at the times of `wait.rs`.
 //!
 //! # Why any of these times is safe
 //!
@@ -24,7 +24,7 @@
 //! the lease that the holder ahead leaves to the caller, and the key of an attempt whose reply was lost.
 //!
 //! A future may stop being polled. So before each step the caller records when it acts again, and which token the server may have.
-//! If it is overdue, the lease manager *withdraws* that token and releases it, and no reply to it grants anything.
+//! If it is 250 ms overdue, the lease manager *withdraws* that token and releases it, and no reply to it grants anything.
 
 mod limits;
 mod outage;
@@ -42,7 +42,6 @@ use self::{limits::Limits, outage::Outage, outcome::AcquireOutcome, tokens::Toke
 use super::{Channel, Event, GrantFacts, RequestId, StateMachine, Step, listener::REFUSED_PAUSE};
 use crate::{
     BackendError, BackendErrorKind, FenceRetention, Token,
-    key::slot::fence_key,
     keys::{Keys, LeaseTerms, LeaseTransfer, LineOutcome, NextStep, Ticket, Turn},
     op::{Op, QueueEntry, Response, WaiterId},
     options::LockOptions,
@@ -108,10 +107,6 @@ impl Acquire {
         seed: u64,
         now: Timestamp,
     ) -> Self {
-        if options.fence {
-            // The first one makes a table, which must not take time from the server's reply.
-            _ = fence_key(&options.key);
-        }
         let confirm = options.confirm.map(|confirm| confirm.resolve(options.ttl));
         let request = Request {
             terms: LeaseTerms { ttl: options.ttl, confirm },

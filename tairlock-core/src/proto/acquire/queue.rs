@@ -5,8 +5,8 @@
 //! - when the lease or the offer that it saw ends, because nothing announces that;
 //! - after pauses of 1 to 100 ms if nothing would tell it of its turn. They begin again when its position changes.
 //!
-//! A client may have a thousand waiters for permits, so they have a [`Rank`] among each other: the first one polls, a few refresh
-//! their entries, and the others *rest* until they move up. The only waiter for a plain lock is always the first.
+//! A client may have a thousand waiters for permits, so they have a [`Rank`] among each other: by time of arrival, the first one polls,
+//! eight refresh their entries, and the others *rest* until they move up. The only waiter for a plain lock is always the first.
 
 use std::time::Duration;
 
@@ -143,11 +143,14 @@ impl QueueWaiter {
         now: Timestamp,
     ) -> Timestamp {
         if self.is_resting() {
-            return now + REFRESH_INTERVAL;
+            // Until then a hint finds it. From then on, the callers ahead wake it.
+            return self.alive_until.max(now + LONGEST_PAUSE);
         }
         let refresh = sent + self.longest_pause;
         // A lock that is free, and yet offered to nobody, is asked for like one without hints.
+        // So is one whose offer has lapsed: the client that released the lock may have no right to publish.
         let is_untold = !self.has_hints
+            || self.patience > MIN_OFFER
             || (self.is_watcher() && has_no_watch)
             || holder_ttl.is_some_and(|left| left.is_zero());
         let holder_end =

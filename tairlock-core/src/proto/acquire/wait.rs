@@ -20,7 +20,7 @@ const READ_DELAY: Duration = Duration::from_millis(5);
 /// The way in which a caller waits.
 #[derive(Debug)]
 enum Way {
-    /// It repeats a plain attempt. Every caller begins so, because that costs the server least.
+    /// It repeats a plain attempt. Most callers begin so, because that costs the server least.
     Poll(Poller),
     /// It stands in the server's queue, and repeats *enter*.
     Queue(Box<QueueWaiter>),
@@ -66,13 +66,14 @@ impl Wait {
         }
     }
 
-    /// Sets the first attempt. A caller that expects a busy lock begins with *enter*, which saves a round trip.
+    /// Sets the first attempt. A caller that expects a busy lock begins with *enter*, which saves a round trip. So does one
+    /// in a long loop: it never finds the lock busy, and only a refused *enter* tells it that it has no queue, and owes gaps.
     pub(super) fn start(&mut self, start: &Start, now: Timestamp) {
         let Start { has_queues, arrival, history } = *start;
         self.way = Way::Poll(Poller { arrival });
         self.due = now;
         self.leave_gap(|| history, has_queues, now);
-        if arrival.is_some() || history.is_contended(now) {
+        if arrival.is_some() || history.is_contended(now) || history.is_looping(now) {
             self.choose(has_queues, Duration::ZERO);
         }
     }

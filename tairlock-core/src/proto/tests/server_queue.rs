@@ -175,6 +175,16 @@ fn lost_hint_costs_time_but_not_the_place() {
     assert_eq!(facts(of.poll(at(1_100))).token, token("me"), "before the third");
 }
 
+/// A holder without the right to publish makes offers that nothing announces.
+#[test]
+fn waiter_that_has_missed_an_offer_polls() {
+    let mut machine = waiter(&request(30_000, 60_000), at(0));
+    let behind = || Ok(queued(7, None));
+    let mut replies = vec![behind(), Ok(Response::NotQueued), behind(), Ok(Response::Busy)];
+    assert_eq!(run(&mut machine, at(0), |_| replies.pop().unwrap()).unwrap_err(), at(1_000));
+    assert_eq!(run(&mut machine, at(1_000), |_| replies.pop().unwrap()).unwrap_err(), at(1_001));
+}
+
 #[test]
 fn offer_time_has_two_round_trips_and_its_limits() {
     for (ttl, round_trip, offer) in [(30_000, 30, 310), (30_000, 900, 1_000), (120, 1, 120)] {

@@ -88,6 +88,21 @@ fn loop_leaves_gaps_only_where_nobody_can_queue() {
     }
 }
 
+#[test]
+fn loop_of_a_user_without_queues_learns_that_and_leaves_gaps() {
+    let (keys, options) = (client(None), request(30_000, 60_000));
+    let job = |now: Timestamp| {
+        let mut machine = caller(&keys, &options, "worker", now);
+        let reply = |op: &Op| match op {
+            Op::Enter(_) => Err(BackendError::new(BackendErrorKind::Permission, "NOPERM")),
+            _ => Ok(Response::Granted),
+        };
+        run(&mut machine, now, reply).map(|_| machine.take_ticket().end_hold(None, now + ms(600)))
+    };
+    assert!([0, 600, 1_200].into_iter().all(|start| job(at(start)).is_ok()));
+    assert_eq!(job(at(1_800)), Err(at(1_950)));
+}
+
 /// Otherwise two tasks of one client keep the lock of a quorum between them.
 #[test]
 fn caller_that_has_passed_its_own_holder_leaves_the_gap_too() {
