@@ -29,6 +29,7 @@ mod renewal;
 #[cfg(feature = "tokio")]
 mod subscriber;
 mod transactions;
+mod turns;
 mod user_pool;
 mod values;
 mod watch;
