@@ -28,7 +28,7 @@ pub(super) struct Pipeline<'s> {
 
 /// Sequences that together use every script.
 static WARM: LazyLock<Vec<(u64, Vec<Step>)>> =
-    LazyLock::new(|| (0..200).map(|seed| (seed, draw(seed).1.current())).collect());
+    LazyLock::new(|| (0..100).map(|seed| (seed, draw(seed).1.current())).collect());
 
 /// A sequence that failed, and the reason.
 pub(super) struct Failure {

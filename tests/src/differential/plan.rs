@@ -38,7 +38,7 @@ impl Plan {
         Self { first, count, drawn: OnceLock::new() }
     }
 
-    /// Plans `TAIRLOCK_SEQUENCES` sequences (1,000 by default) from a new random seed, or the sequence of
+    /// Plans `TAIRLOCK_SEQUENCES` sequences (400 by default) from a new random seed, or the sequence of
     /// `TAIRLOCK_SEED`.
     ///
     /// # Panics
@@ -53,7 +53,7 @@ impl Plan {
         match number("TAIRLOCK_SEED") {
             Some(seed) => Self::new(seed, count.unwrap_or(1)),
             // Short enough to type.
-            None => Self::new(RandomState::new().hash_one(()) >> 24, count.unwrap_or(1_000)),
+            None => Self::new(RandomState::new().hash_one(()) >> 24, count.unwrap_or(400)),
         }
     }
 

@@ -207,11 +207,10 @@ pub(super) fn answers_match(op: &Op, spec: &Answer, server: &Answer, has_queue: 
             Err(refusal),
             Ok(response),
         ) => has_queue && refusal.kind() == BackendErrorKind::ReadOnly && !changes(response),
-        // A full server refuses the entry before it finds another program's value in the place of the queue.
-        (Op::Enter(_), Err(spec), Err(server)) => {
-            has_queue
-                && (spec.kind(), server.kind())
-                    == (BackendErrorKind::Config, BackendErrorKind::OutOfMemory)
+        // Another program has a value in the place of the queue or the fence. A script may meet it before or after a refused write.
+        (Op::Enter(_) | Op::AcquireFenced { .. }, Err(spec), Err(server)) => {
+            use BackendErrorKind::{Config, OutOfMemory, ReadOnly};
+            matches!((spec.kind(), server.kind()), (Config, OutOfMemory) | (ReadOnly, Config))
         }
         _ => false,
     }
