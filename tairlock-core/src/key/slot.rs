@@ -90,13 +90,13 @@ fn hash_tags() -> Vec<u32> {
     const NONE: u32 = u32::MAX;
     let mut tags = vec![NONE; usize::from(SLOTS)];
     let mut left = tags.len();
-    // The checksum of a number continues that of the number without its last digit.
+    // The state for a number continues that for the number without its last digit. Only `get` makes a checksum of it.
     let mut checksums: Vec<u16> = Vec::new();
     for number in 0..NONE {
         let start = if number < 10 { 0 } else { checksums[number as usize / 10] };
         let checksum = crc16::XMODEM::update(start, &[b'0' + (number % 10) as u8]);
         checksums.push(checksum);
-        let tag = &mut tags[usize::from(checksum % SLOTS)];
+        let tag = &mut tags[usize::from(crc16::XMODEM::get(checksum) % SLOTS)];
         if *tag == NONE {
             *tag = number;
             left -= 1;
