@@ -1,12 +1,12 @@
 //! [`BlockingIo`]: the timers and tasks of the core's async functions, made of threads and without a runtime.
 
 use std::{
-    cell::Cell,
-    collections::VecDeque,
+    cell::{Cell, RefCell},
+    collections::{BTreeMap, VecDeque},
     fmt,
-    future::poll_fn,
     panic::{AssertUnwindSafe, catch_unwind},
-    pin::pin,
+    pin::{Pin, pin},
+    ptr,
     sync::{
         Arc, Condvar, Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -28,8 +28,8 @@ use tairlock_core::{
 const LINGER: Duration = Duration::from_millis(500);
 
 thread_local! {
-    /// The earliest end of the sleeps that the current poll has found pending.
-    static WAKEUP_AT: Cell<Timestamp> = const { Cell::new(Timestamp::NEVER) };
+    /// The wakers of the sleeps that are pending on this thread. A task with many requests polls only those that were woken.
+    static TIMERS: RefCell<BTreeMap<(Timestamp, usize), Waker>> = const { RefCell::new(BTreeMap::new()) };
     /// Whether this thread is the client's own, and not a caller's.
     static IS_BACKGROUND: Cell<bool> = const { Cell::new(false) };
     /// The waker of the last call on this thread, which saves the next one an allocation.
@@ -54,30 +54,78 @@ impl Wake for Signal {
     }
 }
 
+/// A sleep, which [`block_on`] wakes at its end.
+struct Timer(Timestamp);
+
+impl Timer {
+    /// Returns its key in [`TIMERS`]. It is pinned, so its address tells it from others with the same end.
+    fn key(&self) -> (Timestamp, usize) {
+        (self.0, ptr::from_ref(self).addr())
+    }
+
+    /// Returns the earliest end of the sleeps on this thread.
+    fn next_end() -> Timestamp {
+        let first = TIMERS.try_with(|timers| Some(timers.borrow().first_key_value()?.0.0));
+        first.ok().flatten().unwrap_or(Timestamp::NEVER)
+    }
+
+    fn wake_due() {
+        let now = time::now();
+        while Self::next_end() <= now {
+            TIMERS
+                .with_borrow_mut(BTreeMap::pop_first)
+                .into_iter()
+                .for_each(|(_, waker)| waker.wake());
+        }
+    }
+}
+
+impl Future for Timer {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        if time::now() >= self.0 {
+            return Poll::Ready(());
+        }
+        let waker = cx.waker();
+        if TIMERS.try_with(|timers| timers.borrow_mut().insert(self.key(), waker.clone())).is_err()
+        {
+            // The thread is ending, and drops a guard of another thread-local. It polls until the release is answered.
+            waker.wake_by_ref();
+        }
+        Poll::Pending
+    }
+}
+
+impl Drop for Timer {
+    fn drop(&mut self) {
+        _ = TIMERS.try_with(|timers| timers.borrow_mut().remove(&self.key()));
+    }
+}
+
 /// Runs `future` to its end on this thread, which rests on `clock` while the future is pending.
 ///
-/// A poll may call this again, for example if it drops a guard. The inner call has a waker and a timer of its own.
+/// A poll may call this again, for example if it drops a guard. The inner call has a waker of its own.
 pub(crate) fn block_on<F: Future>(clock: &Clock, future: F) -> F::Output {
     let (signal, waker) = SIGNAL.try_with(Cell::take).ok().flatten().unwrap_or_else(|| {
         let signal = Arc::<Signal>::default();
         (Arc::clone(&signal), signal.into())
     });
-    let (mut future, outer) = (pin!(future), WAKEUP_AT.get());
+    let mut future = pin!(future);
     let output = loop {
-        WAKEUP_AT.set(Timestamp::NEVER);
         if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             break output;
         }
         // The listener comes first, so that a wake after the check is not missed.
         let woken = signal.event.listen();
-        if signal.is_woken.swap(false, Ordering::SeqCst) {
+        if signal.is_woken.load(Ordering::SeqCst) {
             thread::yield_now();
         } else {
-            clock.wait(woken, WAKEUP_AT.get());
-            signal.is_woken.swap(false, Ordering::SeqCst);
+            clock.wait(woken, Timer::next_end());
         }
+        Timer::wake_due();
+        signal.is_woken.swap(false, Ordering::SeqCst);
     };
-    WAKEUP_AT.set(outer);
     _ = SIGNAL.try_with(|kept| kept.set(Some((signal, waker))));
     output
 }
@@ -124,13 +172,15 @@ impl Io for BlockingIo {
     }
 
     fn sleep_until(&self, at: Timestamp) -> Sleep {
-        Box::pin(poll_fn(move |_| {
-            if time::now() >= at {
-                return Poll::Ready(());
-            }
-            WAKEUP_AT.set(WAKEUP_AT.get().min(at));
-            Poll::Pending
-        }))
+        Box::pin(Timer(at))
+    }
+
+    fn spawn_worker(&self, task: BoxFuture<'static, ()>) -> std::io::Result<()> {
+        let work = move || {
+            IS_BACKGROUND.set(true);
+            block_on(&Clock::system(), task);
+        };
+        thread::Builder::new().name("tairlock-lease".into()).spawn(work).map(drop)
     }
 
     fn spawn_background(&self, task: BoxFuture<'static, ()>) {
@@ -158,7 +208,12 @@ impl fmt::Debug for BlockingIo {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Barrier, mpsc};
+    use std::{
+        future::poll_fn,
+        sync::{Barrier, mpsc},
+    };
+
+    use tairlock_core::driver::join_all;
 
     use super::*;
 
@@ -177,6 +232,20 @@ mod tests {
             done.send(())
         });
         finished.recv_timeout(Duration::from_secs(10)).expect("the outer sleep ends");
+    }
+
+    /// As the lease worker with a request to each node of a large cluster.
+    #[test]
+    fn each_of_many_sleeps_in_one_task_ends() {
+        let (done, finished) = mpsc::channel();
+        thread::spawn(move || {
+            let (io, now) = (BlockingIo::default(), time::now());
+            let sleep = |n: u64| {
+                io.sleep_until(now + Duration::from_millis(100 + n / 2)) as BoxFuture<'_, ()>
+            };
+            done.send(block_on(&Clock::system(), join_all((0..30).map(sleep).collect())).len())
+        });
+        assert_eq!(finished.recv_timeout(Duration::from_secs(10)), Ok(30));
     }
 
     #[test]

@@ -83,7 +83,6 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod backend;
 mod client;
 mod deprecated;
 mod driver;

@@ -104,7 +104,6 @@ compile_error!(
     "tairlock needs a runtime: enable one of the features `tokio`, `smol` and `async-std`"
 );
 
-mod backend;
 mod client;
 mod deprecated;
 mod driver;

@@ -50,9 +50,27 @@ pub trait Io: Debug + Send + Sync {
         self.spawn_background(task);
     }
 
+    /// Runs the lease worker of a client, where no code of the program can delay it.
+    ///
+    /// # Errors
+    /// The operating system's, if it provides no thread.
+    fn spawn_worker(&self, task: BoxFuture<'static, ()>) -> std::io::Result<()>;
+
+    /// Returns the timer of tasks that await the loss of a lease. It returns `None` where there is no timer.
+    fn lease_timer(&self) -> fn(Timestamp) -> Option<Sleep> {
+        |_| None
+    }
+
     /// Sleeps until `at` on `clock`, which a test may move.
     fn sleep_until_on(&self, clock: &Clock, at: Timestamp) -> Sleep {
         clock.sleep_until(at, |at| self.sleep_until(at))
+    }
+}
+
+/// Sleeps until `clock` has reached `at`. A paused tokio ends its timers early, as soon as only other threads have work.
+pub(super) async fn sleep_past(io: &dyn Io, clock: &Clock, at: Timestamp) {
+    while clock.now() < at {
+        io.sleep_until_on(clock, at).await;
     }
 }
 

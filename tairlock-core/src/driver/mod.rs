@@ -3,27 +3,40 @@
 //! `tairlock` awaits these functions, and `tairlock-sync` polls them on the caller's thread. Timers and tasks come from
 //! the [`Io`] of the crate, and responses from a [`Backend`](backend::Backend).
 
+mod acquire;
 pub mod backend;
 mod client;
 mod concurrent;
+mod doctor;
+pub mod election;
+mod guard;
+pub mod inspect;
 mod io;
+mod listener;
 pub mod memory;
 pub mod quorum;
 #[cfg(feature = "redis")]
 pub mod redis;
+mod resume;
 mod run;
 #[cfg(feature = "test-util")]
 pub mod testing;
 mod tracked;
 pub mod value;
+mod worker;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+pub use acquire::{acquire, acquire_set, try_acquire};
 pub use client::ClientCore;
 pub use concurrent::{Concurrent, join_all};
+pub use doctor::doctor;
+pub use guard::Guard;
 pub use io::{BoxFuture, Executor, Io, finished, timeout, yield_now};
-pub use run::{Transport, run, run_sequential};
+pub use resume::resume;
+pub use run::{Transport, run};
 pub use tracked::Tracked;
+pub use worker::LeaseWorker;
 
 /// As [`lock_ignoring_poison`](crate::sync::lock_ignoring_poison), for a mutex that loom and shuttle do not replace.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -117,22 +117,3 @@ where
         now = clock.now();
     }
 }
-
-/// Runs a machine whose operations follow one another, and which waits only for their replies.
-pub async fn run_sequential<M, S, F>(machine: &mut M, clock: &Clock, send: S) -> M::Output
-where
-    M: StateMachine<Channel = ()>,
-    S: Fn(Op, Duration) -> F,
-    F: Future<Output = Result<Response, BackendError>>,
-{
-    let mut event = None;
-    loop {
-        match machine.advance(event.take(), clock.now()) {
-            Step::Done(output) => return output,
-            Step::Send { id, op, timeout, .. } => {
-                event = Some(Event::Reply(id, send(op, timeout).await));
-            }
-            Step::Wait(_) => unreachable!("the machine waits for replies only"),
-        }
-    }
-}

@@ -11,10 +11,7 @@ use std::{
 use event_listener::Event;
 
 use super::{Lease, state::LeaseState};
-use crate::{
-    BackendError, BackendErrorKind, Error, Operation,
-    time::{Clock, Timestamp},
-};
+use crate::{BackendError, BackendErrorKind, Error, Operation, time::Timestamp};
 
 /// The end of an extension, which the lease manager reports.
 #[derive(Clone, Debug, Default)]
@@ -89,20 +86,6 @@ impl Extension {
         })
         .await;
         self.result(lease)
-    }
-
-    /// As [`Extension::finish`], but blocks the thread until the deadline on `clock`.
-    ///
-    /// # Errors
-    /// The errors of [`Extension::finish`].
-    pub fn wait(&self, lease: &Lease, clock: &Clock) -> Result<Duration, Error> {
-        loop {
-            let ended = self.0.ended.listen();
-            if self.0.outcome.get().is_some() || clock.now() >= self.0.deadline {
-                return self.result(lease);
-            }
-            clock.wait(ended, self.0.deadline);
-        }
     }
 
     /// Returns the result for a caller that waits no longer.

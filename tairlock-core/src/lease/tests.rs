@@ -114,6 +114,15 @@ fn loss_reason_is_shown_in_words() {
     assert_eq!(LossReason::HeldByOther.to_string(), "another client holds the lock");
 }
 
+/// Returns the result of a wait for `extension` whose timer has ended.
+fn at_deadline(extension: &Extension, lease: &Lease) -> Result<Duration, Error> {
+    let finish = std::pin::pin!(extension.finish(lease, async {}));
+    match finish.poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(result) => result,
+        Poll::Pending => panic!("the timer has ended"),
+    }
+}
+
 #[test]
 fn extension_returns_the_validity_or_the_error() {
     let (held, extension) = (lease(time::now() + Duration::from_secs(3_600)), Extension::default());
@@ -123,28 +132,23 @@ fn extension_returns_the_validity_or_the_error() {
     extension.end(None);
     assert!(matches!(finish.poll(&mut cx), Poll::Ready(Ok(left)) if left.as_secs() > 60));
 
-    let (failed, clock) = (Extension::new(Timestamp::NEVER), Clock::system());
+    let failed = Extension::new(Timestamp::NEVER);
     failed.end(Some(BackendError::new(BackendErrorKind::Timeout, "no reply")));
-    assert!(matches!(failed.wait(&held, &clock), Err(Error::Backend { .. })));
-    assert!(matches!(failed.wait(&lease(at(0)), &clock), Err(Error::Lost { .. })));
+    assert!(matches!(at_deadline(&failed, &held), Err(Error::Backend { .. })));
+    assert!(matches!(at_deadline(&failed, &lease(at(0))), Err(Error::Lost { .. })));
     held.mark_released(&mut Notices::default());
-    assert!(matches!(failed.wait(&held, &clock), Err(Error::Closed)));
+    assert!(matches!(at_deadline(&failed, &held), Err(Error::Closed)));
 }
 
 #[test]
 fn wait_for_an_extension_ends_at_its_deadline() {
-    let (held, clock) = (lease(time::now() + Duration::from_secs(3_600)), Clock::system());
-    let extension = Extension::new(time::now() + Duration::from_millis(5));
+    let held = lease(time::now() + Duration::from_secs(3_600));
+    let extension = Extension::new(time::now());
     let kind = |result: Result<_, Error>| result.unwrap_err().backend_error().unwrap().kind();
-    assert_eq!(kind(extension.wait(&held, &clock)), BackendErrorKind::Timeout);
-    assert!(time::now() >= extension.deadline());
+    assert_eq!(kind(at_deadline(&extension, &held)), BackendErrorKind::Timeout);
 
     extension.record_error(&BackendError::new(BackendErrorKind::Unreachable, "refused"));
-    let finish = std::pin::pin!(extension.finish(&held, async {}));
-    let Poll::Ready(result) = finish.poll(&mut Context::from_waker(Waker::noop())) else {
-        panic!("the timer has ended")
-    };
-    assert_eq!(kind(result), BackendErrorKind::Unreachable);
+    assert_eq!(kind(at_deadline(&extension, &held)), BackendErrorKind::Unreachable);
 }
 
 #[test]

@@ -20,7 +20,7 @@ use tairlock_core::{
 use crate::{
     Client, ConfigError, DefaultCodec, Error, Key, Versioned,
     client::{default::default_client, scoped_default::scoped_clock},
-    driver::commands::sleep_until,
+    driver::sleep_until,
     value::UpdateSession,
 };
 pub use crate::{Codec, Expiry};

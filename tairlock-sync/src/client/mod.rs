@@ -10,7 +10,6 @@ mod connect;
 pub(crate) mod default;
 mod disabled;
 mod doctor;
-pub(crate) mod inner;
 pub(crate) mod inspect;
 pub(crate) mod lock_all;
 mod permits;
@@ -24,7 +23,6 @@ mod sentinel;
 
 use std::{fmt, sync::Arc};
 
-use inner::Inner;
 #[cfg(not(feature = "test-util"))]
 pub(crate) use scoped_default_noop as scoped_default;
 use tairlock_core::{
@@ -33,7 +31,7 @@ use tairlock_core::{
     options::LockOptions,
 };
 
-use crate::{Error, Key, lock::Lock};
+use crate::{Error, Key, driver::ClientCore, io::block_on, lock::Lock};
 
 /// The entry point: a client of one server, cluster or quorum.
 ///
@@ -49,7 +47,7 @@ use crate::{Error, Key, lock::Lock};
 /// # Ok(()) }
 /// ```
 #[derive(Clone)]
-pub struct Client(Arc<Inner>);
+pub struct Client(Arc<ClientCore>);
 
 impl Client {
     /// Returns the lock called `key`: any non-empty bytes, up to [`Key::MAX_LEN`] with the client's prefix.
@@ -77,12 +75,11 @@ impl Client {
     /// ```
     #[expect(clippy::must_use_candidate, reason = "an unacknowledged lock ends with its TTL")]
     pub fn close(&self) -> bool {
-        self.0.close();
-        self.0.lease_worker.wait_idle(self.0.state.timeouts.response * 2)
+        block_on(&self.0.state.clock, self.0.close())
     }
 
     pub(crate) fn new(io: Arc<dyn Io>, backend: Arc<dyn Backend>, options: ClientOptions) -> Self {
-        Self(Arc::new(Inner::new(io, backend, options)))
+        Self(Arc::new(ClientCore::new(io, backend, options)))
     }
 
     /// Returns `key` with the client's prefix.
@@ -90,7 +87,7 @@ impl Client {
         self.0.state.key(key)
     }
 
-    pub(crate) const fn inner(&self) -> &Arc<Inner> {
+    pub(crate) const fn inner(&self) -> &Arc<ClientCore> {
         &self.0
     }
 }

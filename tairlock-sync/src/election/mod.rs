@@ -5,20 +5,17 @@ pub(crate) mod guard;
 pub(crate) mod observer;
 mod run;
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use tairlock_core::{
-    election::{Candidacy, LeaderState, campaign, payload_label},
+    driver::election,
+    election::{campaign, payload_label},
     options::LockOptions,
     telemetry::record_rejected,
 };
 
 use self::guard::TermGuard;
-use crate::{
-    Client, ConfigError, Confirm, Error, Key, Leader, Operation,
-    driver::commands::{request, sleep_until},
-    lock::Lock,
-};
+use crate::{Client, ConfigError, Confirm, Error, Key, Leader, LockGuard, driver::complete};
 
 /// An election: of all candidates, on all machines, one leads at a time.
 ///
@@ -75,17 +72,9 @@ impl Election {
     /// - [`Error::Closed`].
     pub fn campaign(&self) -> Result<TermGuard, Error> {
         let inner = self.client.inner();
-        let clock = &inner.state.clock;
         let options = self.options.clone().inspect_err(|error| record_rejected(None, error))?;
-        let mut candidacy = Candidacy::new(options, clock.now());
-        loop {
-            let lock = Lock::new(Ok(Arc::clone(inner)), Ok(candidacy.options(clock.now())));
-            let retry_at = match lock.acquire() {
-                Ok(guard) => return Ok(TermGuard::new(guard)),
-                Err(error) => candidacy.retry_at(error, clock.now())?,
-            };
-            sleep_until(clock, retry_at);
-        }
+        let guard = complete(&inner.state.clock, election::campaign(inner, options))?;
+        Ok(TermGuard::new(LockGuard(guard)))
     }
 
     /// Returns the leader at this moment; `None` if there is none.
@@ -97,21 +86,8 @@ impl Election {
     /// [`Error::Backend`] if a server or the network failed, or if the key holds anything but a lock; [`Error::Config`],
     /// [`Error::Closed`].
     pub fn leader(&self) -> Result<Option<Leader>, Error> {
-        let key = self.key()?;
-        for reads in 1.. {
-            let reply = request(self.client.inner(), LeaderState::request(key), true)?;
-            let state = LeaderState::from_reply(reply).map_err(|error| {
-                let (key, operation) = (Some(key.clone()), Operation::Inspect);
-                Error::Backend { key, operation, error }
-            })?;
-            let Some(state) = state else { break };
-            if state.is_certain(reads) {
-                let worker = &self.client.inner().lease_worker;
-                let is_own = worker.with_manager(|manager| manager.owns(&state.lock.token));
-                return Leader::new(key.clone(), state, is_own);
-            }
-        }
-        Ok(None)
+        let inner = self.client.inner();
+        complete(&inner.state.clock, election::leader(inner, self.key()?))
     }
 
     /// Sets the payload that others read from [`Leader::payload`] while this candidate leads, for example its address: 1 to

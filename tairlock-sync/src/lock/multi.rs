@@ -3,18 +3,13 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
-use tairlock_core::{
-    client::state::ClientState,
-    lease::set::LockSet,
-    macro_support::reentrancy::find_reentrant,
-    options::LockOptions,
-    proto::Together,
-    sync::lock_ignoring_poison,
-    telemetry::{AcquireTelemetry, record_rejected},
-};
+use tairlock_core::{driver::acquire_set, lease::set::LockSet, telemetry::record_rejected};
 
-use super::{AcquireCall, Lock, guard::LockGuard};
-use crate::{Error, Leases, ReleaseOutcome, client::inner::Inner};
+use super::guard::LockGuard;
+use crate::{
+    Error, Leases, ReleaseOutcome,
+    driver::{ClientCore, complete},
+};
 
 /// Several locks that are acquired together: all or none, in the same order for every caller. See
 /// [`Client::lock_all`](crate::Client::lock_all).
@@ -32,7 +27,7 @@ use crate::{Error, Leases, ReleaseOutcome, client::inner::Inner};
 #[derive(Clone, Debug)]
 #[must_use = "locks are not held before `acquire` or `try_acquire`"]
 pub struct LockAll {
-    client: Result<Arc<Inner>, Error>,
+    client: Result<Arc<ClientCore>, Error>,
     request: Result<LockSet, Error>,
 }
 
@@ -46,21 +41,12 @@ impl LockAll {
     /// On a quorum and with `confirm`, each lock takes a request of its own, also after the end of the wait.
     ///
     /// # Errors
-    /// As [`Lock::acquire`], for the first lock that was not acquired; those acquired before it are released.
+    /// As [`Lock::acquire`](crate::Lock::acquire), for the first lock that was not acquired; those acquired before it are released.
     /// [`Error::Lost`] if a lease was lost during the wait for another lock.
     pub fn acquire(&self) -> Result<LockGuards, Error> {
         let (client, all) = self.validate()?;
-        let mut guards = Lock::acquire_set(client, all)?;
-        if let Some(lost) = guards.iter().find_map(LockGuard::loss) {
-            LockGuard::drop_all(guards, Duration::MAX);
-            return Err(lost);
-        }
-        for (guard, options) in guards.iter_mut().zip(all.locks()) {
-            if let Some(min) = options.hold.min {
-                guard.set_min_hold(min);
-            }
-        }
-        Ok(LockGuards::new(client, guards))
+        let guards = complete(&client.state.clock, acquire_set(client, all))?;
+        Ok(LockGuards::new(client, guards.into_iter().map(LockGuard).collect()))
     }
 
     /// Acquires all locks if all are free now. `Ok(None)` means that another holder has one of them.
@@ -76,89 +62,22 @@ impl LockAll {
     }
 
     pub(crate) const fn new(
-        client: Result<Arc<Inner>, Error>,
+        client: Result<Arc<ClientCore>, Error>,
         request: Result<LockSet, Error>,
     ) -> Self {
         Self { client, request }
     }
 
-    fn validate(&self) -> Result<(&Arc<Inner>, &LockSet), Error> {
+    fn validate(&self) -> Result<(&Arc<ClientCore>, &LockSet), Error> {
         let first = || self.request.as_ref().ok().and_then(|all| all.locks().first());
         self.check().inspect_err(|error| record_rejected(first(), error))
     }
 
-    fn check(&self) -> Result<(&Arc<Inner>, &LockSet), Error> {
+    fn check(&self) -> Result<(&Arc<ClientCore>, &LockSet), Error> {
         let client = self.client.as_ref().map_err(Clone::clone)?;
         let all = self.request.as_ref().map_err(Clone::clone)?.checked()?;
         if client.state.is_closed() { Err(Error::Closed) } else { Ok((client, all)) }
     }
-}
-
-/// Acquires all locks, in their order.
-pub(super) fn acquire_set(client: &Arc<Inner>, all: &LockSet) -> Result<Vec<LockGuard>, Error> {
-    let clock = &client.state.clock;
-    let began = clock.now();
-    let mut guards = Vec::with_capacity(all.locks().len());
-    loop {
-        let mut remaining = all.remaining(guards.len(), began, clock.now()).peekable();
-        let Some(next) = remaining.peek() else { return Ok(guards) };
-        let is_alone = client.is_quorum() || is_held_by_caller(client, next);
-        let acquired = if is_alone {
-            Lock::acquire_with(client, next).map(|guard| guards.push(guard))
-        } else {
-            acquire_next(client, remaining, &mut guards)
-        };
-        if let Err(error) = acquired {
-            let now = clock.now();
-            let limit = all.rollback_time(began, client.state.timeouts.response, now);
-            LockGuard::drop_all(guards, limit);
-            return Err(all.map_error(error, began, now));
-        }
-    }
-}
-
-/// Acquires the first of `locks`, after a wait if it is busy. The same request acquires those behind it that are free.
-fn acquire_next(
-    client: &Arc<Inner>,
-    locks: impl Iterator<Item = LockOptions>,
-    guards: &mut Vec<LockGuard>,
-) -> Result<(), Error> {
-    let ClientState { clock, label, .. } = &client.state;
-    let (mut together, mut calls, mut begun) = (Together::default(), Vec::new(), Vec::new());
-    for options in locks.take_while(|options| !is_held_by_caller(client, options)) {
-        let call = AcquireCall::new(client, &options);
-        let is_added = together.add(&mut lock_ignoring_poison(call.machine()), clock.now());
-        if is_added || calls.is_empty() {
-            calls.push(call);
-            begun.push((AcquireTelemetry::begin(&options, label, clock), options));
-        }
-        if !is_added {
-            break;
-        }
-    }
-    let mut granted = 0;
-    if let Some((op, timeout)) = together.request() {
-        let reply = AcquireCall::send_together(&calls, &op, timeout);
-        granted = together.on_reply(calls.iter().map(AcquireCall::machine), reply, clock.now());
-    }
-    // The call holds no lock behind one that it waits for. Otherwise, two calls could wait for each other.
-    // A call that does not wait keeps them: after a redirect of an earlier key, it would find its own release still under way,
-    // and report that lock as busy.
-    if begun.iter().any(|(_, options)| !options.wait.is_zero()) {
-        calls.truncate(granted + 1);
-        begun.truncate(granted + 1);
-    }
-    for (mut call, (telemetry, options)) in calls.into_iter().zip(begun) {
-        let acquired = call.finish(&options);
-        telemetry.record(&acquired, LockGuard::is_shared);
-        guards.push(acquired?);
-    }
-    Ok(())
-}
-
-/// Returns whether an enclosing call holds the lock, so that the caller shares its lease or fails.
-fn is_held_by_caller(client: &Arc<Inner>, options: &LockOptions) -> bool {
-    !matches!(find_reentrant(client.id(), options), Ok(None))
 }
 
 /// Holds several locks while it lives; dropping it releases them.
@@ -170,7 +89,7 @@ pub struct LockGuards {
 }
 
 impl LockGuards {
-    fn new(client: &Inner, guards: Vec<LockGuard>) -> Self {
+    fn new(client: &ClientCore, guards: Vec<LockGuard>) -> Self {
         let leases = guards.iter().map(|guard| guard.lease().clone());
         let leases = Leases::with_prefix(Arc::clone(client.state.prefix()), leases);
         Self { guards, leases }
@@ -208,6 +127,6 @@ impl LockGuards {
 /// The last lock is released first. The next caller waits for the first one, and then finds the others free.
 impl Drop for LockGuards {
     fn drop(&mut self) {
-        LockGuard::drop_all(mem::take(&mut self.guards), Duration::MAX);
+        LockGuard::drop_all(mem::take(&mut self.guards));
     }
 }

@@ -1,17 +1,14 @@
 //! [`RwLock`]: a lock with one writer or many readers.
 // Made of `tairlock/src/lock/rw_lock.rs` by `TWINS=overwrite cargo tidy`: edit it there.
 
-use std::{ops::Deref, sync::Arc, time::Duration};
+use std::{ops::Deref, sync::Arc};
 
-use tairlock_core::{
-    lease::{downgrade, holders::Holders},
-    options::LockOptions,
-    token::permits::Permits,
-};
+use tairlock_core::{lease::holders::Holders, options::LockOptions, token::permits::Permits};
 
 use super::{Lock, guard::LockGuard};
 use crate::{
-    DetachedLease, Error, ReleaseOutcome, client::inner::Inner, driver::commands::request,
+    DetachedLease, Error, ReleaseOutcome,
+    driver::{ClientCore, complete},
 };
 
 /// A lock that one writer or any number of readers can hold. See [`Client::rw_lock`](crate::Client::rw_lock).
@@ -36,7 +33,7 @@ use crate::{
 #[derive(Clone, Debug)]
 #[must_use = "a lock is not held before `read` or `write`"]
 pub struct RwLock {
-    client: Result<Arc<Inner>, Error>,
+    client: Result<Arc<ClientCore>, Error>,
     request: Result<LockOptions, Error>,
 }
 
@@ -57,8 +54,7 @@ impl RwLock {
     /// # Errors
     /// As [`RwLock::read`].
     pub fn write(&self) -> Result<WriteGuard, Error> {
-        let guard = self.writer().acquire()?;
-        Ok(WriteGuard::new(self.client.clone()?, guard))
+        self.writer().acquire().map(WriteGuard::new)
     }
 
     /// Acquires the lock for reading if no writer holds it or waits. `Ok(None)` means that one does.
@@ -74,8 +70,7 @@ impl RwLock {
     /// # Errors
     /// As [`RwLock::try_read`].
     pub fn try_write(&self) -> Result<Option<WriteGuard>, Error> {
-        let Some(guard) = self.writer().try_acquire()? else { return Ok(None) };
-        Ok(Some(WriteGuard::new(self.client.clone()?, guard)))
+        Ok(self.writer().try_acquire()?.map(WriteGuard::new))
     }
 
     /// Returns the reader's part as a [`Lock`], to acquire it together with others ([`Client::lock_all`]).
@@ -105,7 +100,8 @@ impl RwLock {
     }
 
     fn lock(&self, permits: Permits) -> Lock {
-        Lock::new(self.client.clone(), self.request.clone()).with_permits(permits)
+        Lock::new(self.client.clone(), self.request.clone())
+            .map_options(|options| options.with_permits(permits))
     }
 }
 
@@ -113,14 +109,13 @@ impl RwLock {
 #[derive(Debug)]
 #[must_use = "a guard that is dropped at once holds nothing"]
 pub struct WriteGuard {
-    client: Arc<Inner>,
     guard: LockGuard,
 }
 
 impl WriteGuard {
     /// Returns the guard of a writer.
-    pub(crate) const fn new(client: Arc<Inner>, guard: LockGuard) -> Self {
-        Self { client, guard }
+    pub(crate) const fn new(guard: LockGuard) -> Self {
+        Self { guard }
     }
 
     /// Becomes a reader, without a gap in which another writer could hold the lock. Readers that wait receive it too.
@@ -131,18 +126,8 @@ impl WriteGuard {
     /// [`Error::Lost`] if the lease has ended. [`Error::Backend`] if a server or the network failed; the lock is then released
     /// in the background.
     pub fn downgrade(self) -> Result<LockGuard, Error> {
-        let Self { client, guard } = self;
-        if guard.is_shared() {
-            // The lease is that of an enclosing call, which still writes.
-            return Ok(guard);
-        }
-        let op = downgrade::op(guard.lease(), guard.held().handle.ttl());
-        let reply = request(&client, op, true);
-        if let Err(error) = reply.and_then(|reply| downgrade::on_reply(guard.lease(), reply)) {
-            // The request may have used up the response timeout.
-            LockGuard::drop_all(vec![guard], Duration::ZERO);
-            return Err(error);
-        }
+        let (clock, mut guard) = (self.guard.0.clock().clone(), self.guard);
+        complete(&clock, guard.0.downgrade())?;
         Ok(guard)
     }
 

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use tairlock_core::{
-    lease::holders::{Holders, on_resized},
-    op::Op,
-    options::LockOptions,
-    token::permits::Permits,
+    driver::inspect::resize, lease::holders::Holders, options::LockOptions, token::permits::Permits,
 };
 
 use super::{Lock, guard::LockGuard};
-use crate::{Error, client::inner::Inner, driver::commands::request};
+use crate::{
+    Error,
+    driver::{ClientCore, complete},
+};
 
 /// A semaphore whose permits the clients of a server share. See [`Client::semaphore`](crate::Client::semaphore).
 ///
@@ -32,7 +32,7 @@ use crate::{Error, client::inner::Inner, driver::commands::request};
 #[derive(Clone, Debug)]
 #[must_use = "no permit is held before `acquire` or `try_acquire`"]
 pub struct Semaphore {
-    client: Result<Arc<Inner>, Error>,
+    client: Result<Arc<ClientCore>, Error>,
     request: Result<LockOptions, Error>,
     permits: u32,
 }
@@ -103,8 +103,7 @@ impl Semaphore {
         let resized = Self { permits, ..self };
         let lock = resized.lock(1);
         let (client, options) = lock.parts()?;
-        let op = Op::Resize { key: options.key.clone(), permits };
-        on_resized(options, request(client, op, true)?)?;
+        complete(&client.state.clock, resize(client, options, permits))?;
         Ok(resized)
     }
 
@@ -122,6 +121,7 @@ impl Semaphore {
 
     fn lock(&self, count: u32) -> Lock {
         let permits = Permits::of_semaphore(self.permits, count);
-        Lock::new(self.client.clone(), self.request.clone()).with_permits(permits)
+        Lock::new(self.client.clone(), self.request.clone())
+            .map_options(|options| options.with_permits(permits))
     }
 }

@@ -10,7 +10,7 @@ use tairlock_core::{
     value::{FencedAction, FencedValue},
 };
 
-use crate::{Client, Codec, DefaultCodec, Error, FencedSnapshot, Key, driver::commands::request};
+use crate::{Client, Codec, DefaultCodec, Error, FencedSnapshot, Key, driver::complete};
 
 /// A value that is written under a lock, and rejects a write with a lower fence than the last.
 ///
@@ -57,7 +57,8 @@ impl<T> Fenced<T> {
     pub fn get(&self) -> Result<Option<FencedSnapshot<T>>, Error> {
         let key = self.key.clone()?;
         let op = Op::Fenced(key.clone(), FencedAction::Get);
-        let reply = request(self.client.inner(), op, true)?;
+        let inner = self.client.inner();
+        let reply = complete(&inner.state.clock, inner.request(op, true))?;
         let read = fenced_read(key.clone(), reply)?.map(|FencedValue { value, fence }| {
             let value = self.codec.decode(&key, &value)?;
             Ok(FencedSnapshot::new(value, fence))
@@ -78,7 +79,8 @@ impl<T> Fenced<T> {
         let value = self.codec.encode(&key, value)?.into();
         let op = Op::Fenced(key.clone(), FencedAction::Set(FencedValue { value, fence }));
         // After a second attempt had succeeded, the first could still replace the next write.
-        let reply = request(self.client.inner(), op, false)?;
+        let inner = self.client.inner();
+        let reply = complete(&inner.state.clock, inner.request(op, false))?;
         fenced_write(key.clone(), fence, reply)?;
         EndedWrite { key: &key, is_committed: true, may_conflict: false }.record();
         Ok(())

@@ -43,5 +43,5 @@ pub async fn release_checked(guard: LockGuard) -> Result<(), Error> {
 
 /// Limits how long `lock` is held, unless it has a limit.
 pub fn max_hold_or(lock: Lock, limit: Duration) -> Lock {
-    lock.max_hold_or(limit)
+    lock.map_options(|options| options.max_hold_or(limit))
 }

@@ -4,15 +4,12 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use tairlock_core::{
     client::config::{ClientConfig, ClientOptions},
+    driver::{backend::Backend, memory::MemoryBackend},
     memory::SharedStore,
     options::{CommandSet, WaitMode},
 };
 
-use crate::{
-    Client, ConfigError, Confirm, Error, IntoLabel, Operation,
-    backend::{Backend, memory::MemoryBackend},
-    runtime::Runtime,
-};
+use crate::{Client, ConfigError, Confirm, Error, IntoLabel, Operation, runtime::Runtime};
 
 /// Builds a [`Client`]. Begin with [`Client::builder`].
 ///

@@ -1,8 +1,8 @@
 //! [`Client::doctor`]: the diagnosis of a deployment.
 
-use tairlock_core::doctor::{Examination, Report, Trial};
+use tairlock_core::{doctor::Report, driver::doctor};
 
-use crate::{BackendError, BackendErrorKind, Client, Error, Operation, driver::commands::request};
+use crate::{Client, Error, driver::complete};
 
 impl Client {
     /// Reports what the server will not do for this client, what a crash or a failover can take from its locks, and the
@@ -32,29 +32,6 @@ impl Client {
     /// # Cancel safety
     /// A dropped future may leave keys of the trial, which expire by themselves.
     pub async fn doctor(&self) -> Result<Report, Error> {
-        let inner = self.inner();
-        if inner.state.is_closed() {
-            return Err(Error::Closed);
-        }
-        // A connection that broke while idle fails once. A proxy that closes it at `INFO` does so each time.
-        let is_closed = |error: &BackendError| {
-            error.kind() == BackendErrorKind::Unreachable && error.is_ambiguous()
-        };
-        let mut diagnosed = inner.diagnose().await;
-        if diagnosed.as_ref().is_err_and(is_closed) {
-            diagnosed = inner.diagnose().await;
-        }
-        let examination = match diagnosed {
-            Ok(examination) => examination,
-            Err(error) if is_closed(&error) => Examination::of_proxy(&error),
-            Err(error) => {
-                return Err(Error::Backend { key: None, operation: Operation::Diagnose, error });
-            }
-        };
-        let mut trial = Trial::new(examination, &inner.state, inner.is_quorum())?;
-        while let Some(op) = trial.next_op() {
-            trial.on_reply(request(inner, op, true).await?);
-        }
-        Ok(trial.finish())
+        complete(&self.inner().state.clock, doctor(self.inner())).await
     }
 }

@@ -1,9 +1,9 @@
 //! [`Client::inspect`], [`Client::status`], [`Client::force_release`] and their relatives: the holders of a lock, its
 //! waiters, and their removal.
 
-use tairlock_core::op::{Op, Response};
+use tairlock_core::driver::inspect;
 
-use crate::{Client, Error, Holder, LockSnapshot, Operation, driver::commands::request};
+use crate::{Client, Error, Holder, LockSnapshot, driver::complete};
 
 impl Client {
     /// Returns the holder of the lock `key` at this moment; `None` if it is free.
@@ -29,12 +29,8 @@ impl Client {
     /// # Cancel safety
     /// The call only reads.
     pub async fn inspect(&self, key: impl AsRef<[u8]>) -> Result<Option<Holder>, Error> {
-        let key = self.key(key.as_ref())?;
-        let op = Op::Inspect(key.clone());
-        let reply = request(self.inner(), op, true).await?;
-        let knows =
-            |token: &_| self.inner().lease_worker.with_manager(|manager| manager.owns(token));
-        Holder::from_reply(key, Operation::Inspect, reply, knows)
+        let (inner, key) = (self.inner(), self.key(key.as_ref())?);
+        complete(&inner.state.clock, inspect::holder(inner, key)).await
     }
 
     /// Returns the lock `key` as it is at this moment: its kind, all of its holders, and its waiters in their order.
@@ -61,12 +57,8 @@ impl Client {
     /// # Cancel safety
     /// The call only reads.
     pub async fn status(&self, key: impl AsRef<[u8]>) -> Result<LockSnapshot, Error> {
-        let key = self.key(key.as_ref())?;
-        let queue = request(self.inner(), Op::ListWaiters(key.clone()), true).await?;
-        let lock = request(self.inner(), Op::Inspect(key.clone()), true).await?;
-        let knows =
-            |token: &_| self.inner().lease_worker.with_manager(|manager| manager.owns(token));
-        LockSnapshot::from_replies(key, queue, lock, knows)
+        let (inner, key) = (self.inner(), self.key(key.as_ref())?);
+        complete(&inner.state.clock, inspect::status(inner, key)).await
     }
 
     /// Returns the number of clients that wait in the server's queue for the lock `key`.
@@ -89,13 +81,8 @@ impl Client {
     /// # Cancel safety
     /// The call only reads.
     pub async fn waiters(&self, key: impl AsRef<[u8]>) -> Result<u64, Error> {
-        let key = self.key(key.as_ref())?;
-        let reply = request(self.inner(), Op::CountWaiters(key.clone()), true).await?;
-        reply.and_then(Response::into_waiters).map_err(|error| Error::Backend {
-            key: Some(key),
-            operation: Operation::Inspect,
-            error,
-        })
+        let (inner, key) = (self.inner(), self.key(key.as_ref())?);
+        complete(&inner.state.clock, inspect::waiters(inner, key)).await
     }
 
     /// Releases the lock `key` of `holder` alone, and returns whether it still held it. Another holder is never touched.
@@ -128,15 +115,8 @@ impl Client {
         key: impl AsRef<[u8]>,
         holder: &Holder,
     ) -> Result<bool, Error> {
-        let key = self.key(key.as_ref())?;
-        // Not repeated after a lost reply: the second one would deny a release that the first one has made.
-        let reply = request(self.inner(), holder.release_op(key.clone()), false).await?;
-        let forget = |token: &_| {
-            self.inner().lease_worker.with_manager(|manager| manager.on_force_released(token))
-        };
-        let was_held = holder.on_released(key.clone(), reply, forget);
-        self.inner().state.keys.on_changed(&key);
-        was_held
+        let (inner, key) = (self.inner(), self.key(key.as_ref())?);
+        complete(&inner.state.clock, inspect::force_release_holder(inner, key, holder)).await
     }
 
     /// Releases the lock `key` of any holder, and returns that holder; `None` if the lock was free. Of a read/write lock or
@@ -166,15 +146,7 @@ impl Client {
     /// # Cancel safety
     /// If the future is dropped, the lock may be released or not.
     pub async fn force_release(&self, key: impl AsRef<[u8]>) -> Result<Option<Holder>, Error> {
-        let key = self.key(key.as_ref())?;
-        let op = Op::ForceRelease(key.clone());
-        // Not idempotent: a second one could release the lock of the next holder.
-        let reply = request(self.inner(), op, false).await?;
-        let own = |token: &_| {
-            self.inner().lease_worker.with_manager(|manager| manager.on_force_released(token))
-        };
-        let holder = Holder::from_reply(key.clone(), Operation::ForceRelease, reply, own);
-        self.inner().state.keys.on_changed(&key);
-        holder
+        let (inner, key) = (self.inner(), self.key(key.as_ref())?);
+        complete(&inner.state.clock, inspect::force_release(inner, key)).await
     }
 }

@@ -10,7 +10,6 @@ mod connect;
 pub(crate) mod default;
 mod disabled;
 mod doctor;
-pub(crate) mod inner;
 pub(crate) mod inspect;
 pub(crate) mod lock_all;
 mod permits;
@@ -24,12 +23,13 @@ mod sentinel;
 
 use std::{fmt, sync::Arc};
 
-use inner::Inner;
 #[cfg(not(feature = "test-util"))]
 pub(crate) use scoped_default_noop as scoped_default;
-use tairlock_core::{client::config::ClientOptions, options::LockOptions};
+use tairlock_core::{
+    client::config::ClientOptions, driver::backend::Backend, options::LockOptions,
+};
 
-use crate::{Error, Key, backend::Backend, lock::Lock, runtime::Runtime};
+use crate::{Error, Key, driver::ClientCore, lock::Lock, runtime::AsyncIo};
 
 /// The entry point: a client of one server, cluster or quorum.
 ///
@@ -45,7 +45,7 @@ use crate::{Error, Key, backend::Backend, lock::Lock, runtime::Runtime};
 /// # Ok(()) }
 /// ```
 #[derive(Clone)]
-pub struct Client(Arc<Inner>);
+pub struct Client(Arc<ClientCore>);
 
 impl Client {
     /// Returns the lock called `key`: any non-empty bytes, up to [`Key::MAX_LEN`] with the client's prefix.
@@ -75,16 +75,11 @@ impl Client {
     /// # Cancel safety
     /// The releases go on if the future is dropped.
     pub async fn close(&self) -> bool {
-        self.0.close();
-        let timeout = self.0.state.timeouts.response * 2;
-        match Runtime::current() {
-            Some(runtime) => self.0.lease_worker.wait_idle(runtime, timeout).await,
-            None => false,
-        }
+        self.0.close().await
     }
 
     fn new(backend: Arc<dyn Backend>, options: ClientOptions) -> Self {
-        Self(Arc::new(Inner::new(backend, options)))
+        Self(Arc::new(ClientCore::new(Arc::new(AsyncIo), backend, options)))
     }
 
     /// Returns `key` with the client's prefix.
@@ -92,7 +87,7 @@ impl Client {
         self.0.state.key(key)
     }
 
-    pub(crate) const fn inner(&self) -> &Arc<Inner> {
+    pub(crate) const fn inner(&self) -> &Arc<ClientCore> {
         &self.0
     }
 }

@@ -1,13 +1,8 @@
 //! [`Client::resume`]: a detached lease becomes a guard again.
 
-use std::sync::Arc;
+use tairlock_core::driver::resume;
 
-use tairlock_core::proto::Resumption;
-
-use crate::{
-    Client, DetachedLease, Error, LockGuard, Operation, WriteGuard, client::inner::Inner,
-    driver::commands::request,
-};
+use crate::{Client, DetachedLease, Error, LockGuard, WriteGuard, driver::complete};
 
 impl Client {
     /// Makes a guard of a detached lease of any kind of lock, which this client then renews.
@@ -41,26 +36,7 @@ impl Client {
     /// If the future is dropped, the lock may be resumed, and is then released in the background.
     pub async fn resume(&self, lease: DetachedLease) -> Result<LockGuard, Error> {
         let inner = self.inner();
-        if inner.state.is_closed() {
-            return Err(Error::Closed);
-        }
-        inner.lease_worker.ensure_running().map_err(|error| {
-            let key = Some(lease.key().clone());
-            Error::Backend { key, operation: Operation::Resume, error }
-        })?;
-        let token = inner.state.next_token(None);
-        let resumption = Resumption::new(
-            lease,
-            token,
-            inner.state.clock.now(),
-            inner.state.clock.unix_micros() / 1_000,
-        );
-        let mut call = ResumeCall { inner, resumption, is_granted: false };
-        let op = call.resumption.op(inner.state.timeouts.response);
-        let reply = request(inner, op, true).await?;
-        let grant = call.resumption.grant(reply, inner.state.clock.now())?;
-        call.is_granted = true;
-        LockGuard::register(inner, &call.resumption.options(), grant, None)
+        complete(&inner.state.clock, resume(inner, lease)).await.map(LockGuard)
     }
 
     /// Makes a guard of the detached lease of a writer, which can become a reader again ([`WriteGuard::downgrade`]).
@@ -80,24 +56,6 @@ impl Client {
     /// # Cancel safety
     /// As [`Client::resume`].
     pub async fn resume_writer(&self, lease: DetachedLease) -> Result<WriteGuard, Error> {
-        let guard = self.resume(lease.checked_writer()?).await?;
-        Ok(WriteGuard::new(Arc::clone(self.inner()), guard))
-    }
-}
-
-/// A resumption under way. Dropped before the grant, it has the token released that it may have left on the server.
-struct ResumeCall<'a> {
-    inner: &'a Inner,
-    resumption: Resumption,
-    is_granted: bool,
-}
-
-impl Drop for ResumeCall<'_> {
-    fn drop(&mut self) {
-        if !self.is_granted {
-            let now = self.inner.state.clock.now();
-            let orphan = self.resumption.orphan(now);
-            self.inner.lease_worker.with_manager(|manager| manager.release_orphan(orphan, now));
-        }
+        self.resume(lease.checked_writer()?).await.map(WriteGuard::new)
     }
 }

@@ -4,32 +4,17 @@ use std::{
     fmt,
     future::poll_fn,
     pin::Pin,
-    sync::{Arc, Mutex},
     task::{Context, Poll},
-    time::Duration,
 };
 
-use event_listener::EventListener;
 use futures_util::{
     StreamExt as _,
     stream::{Stream, unfold},
 };
-use tairlock_core::{
-    client::invalidations::no_listener,
-    keys::KeyObserver,
-    op::{Op, Response},
-    proto::{self, Channel, LeaderWatch, StateMachine},
-    sync::lock_ignoring_poison,
-};
+use tairlock_core::driver::election::Observer;
 
 use super::Election;
-use crate::{
-    BackendError, Error, Key, Leadership, Operation,
-    backend::{self, ConnectionRole},
-    client::inner::Inner,
-    driver::{self, Transport, tracked::Tracked},
-    runtime::{BoxFuture, Runtime},
-};
+use crate::{Error, Key, Leadership, Operation};
 
 /// The changes of an election: the present result first, then each new one.
 ///
@@ -64,15 +49,10 @@ impl Election {
     /// # Errors
     /// [`Error::Config`] for an invalid name or option; [`Error::Closed`].
     pub fn observe(&self) -> Result<LeaderObserver, Error> {
-        let inner = self.client.inner();
         let key = self.key()?.clone();
-        if inner.state.is_closed() {
-            return Err(Error::Closed);
-        }
-        let observer = Arc::new(KeyObserver::new(&inner.state.keys, key.clone()));
-        let machine = LeaderWatch::new(Arc::clone(&observer), inner.state.timeouts.response);
-        let call = ObserveCall { inner: Arc::clone(inner), observer, machine: Mutex::new(machine) };
-        let changes = unfold(Some(call), |call| async move { call?.next().await }).fuse();
+        let observer = Observer::new(self.client.inner(), key.clone())?;
+        let changes =
+            unfold(Some(observer), |observer| async move { next(observer?).await }).fuse();
         Ok(LeaderObserver { key, changes: Box::pin(changes) })
     }
 }
@@ -101,63 +81,11 @@ impl fmt::Debug for LeaderObserver {
     }
 }
 
-/// The connections of an observer.
-struct ObserveCall {
-    inner: Arc<Inner>,
-    observer: Arc<KeyObserver>,
-    machine: Mutex<LeaderWatch>,
-}
-
-impl ObserveCall {
-    /// Returns the next result, and the call that waits for the one after it; `None` at the end.
-    async fn next(self) -> Option<(Leadership, Option<Self>)> {
-        let runtime = match Runtime::try_current() {
-            Ok(runtime) => runtime,
-            Err(error) => {
-                let (key, operation) = (Some(self.observer.key().clone()), Operation::Inspect);
-                let error = Error::Backend { key, operation, error };
-                return Some((Leadership::Unknown(error), None));
-            }
-        };
-        let notified = self.observer.listen();
-        if let Some(event) = self.pending_event() {
-            lock_ignoring_poison(&self.machine).handle(event, self.inner.state.clock.now());
-        }
-        let clock = &self.inner.state.clock;
-        let driving = driver::drive(&self.machine, &self, Some(notified), (runtime, clock));
-        let state = Tracked::new(clock, driving).await?;
-        let worker = &self.inner.lease_worker;
-        let leadership = Leadership::new(self.observer.key(), state, |state| {
-            worker.with_manager(|manager| manager.owns(&state.lock.token))
-        });
-        Some((leadership, Some(self)))
+/// Returns the next result, and the observer if there may be another; `None` at the end.
+async fn next(observer: Observer) -> Option<(Leadership, Option<Observer>)> {
+    if let Err(error) = observer.client().io.check_executor() {
+        let (key, operation) = (Some(observer.key().clone()), Operation::Inspect);
+        return Some((Leadership::Unknown(Error::Backend { key, operation, error }), None));
     }
-}
-
-impl Transport<Channel> for ObserveCall {
-    fn send(
-        &self,
-        channel: Channel,
-        op: Op,
-        timeout: Duration,
-    ) -> BoxFuture<'_, Result<Response, BackendError>> {
-        Box::pin(async move {
-            match (channel, &self.inner.listener) {
-                (Channel::Command, _) => {
-                    let backend = &*self.inner.backend;
-                    backend::execute(backend, ConnectionRole::Commands, &op, timeout).await
-                }
-                (Channel::Tracking, Some(listener)) => listener.send(&op, timeout).await,
-                (Channel::Tracking, None) => Err(no_listener()),
-            }
-        })
-    }
-
-    fn listen(&self) -> Option<EventListener> {
-        Some(self.observer.listen())
-    }
-
-    fn pending_event(&self) -> Option<proto::Event> {
-        self.observer.take_change().then_some(proto::Event::KeyChanged)
-    }
+    Some((observer.next().await?, Some(observer)))
 }

@@ -1,24 +1,10 @@
 //! [`LockGuard`]: holds a lock while it lives.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use tairlock_core::{
-    keys::Ticket,
-    lease::outcome::shared_outcome,
-    macro_support::reentrancy::HeldLease,
-    options::LockOptions,
-    proto::{Grant, LeaseHandle, Release, ReleaseBatch, ReleaseReply, StateMachine},
-    telemetry::LeaseTelemetry,
-};
+use tairlock_core::{driver::Guard, macro_support::reentrancy::HeldLease};
 
-use crate::{
-    ConfigError, DetachedLease, Error, Key, Lease, LeaseState, LossReason, Operation,
-    ReleaseOutcome, Ttl,
-    backend::{self, ConnectionRole},
-    client::inner::Inner,
-    driver::{self, tracked::Tracked},
-    runtime::Runtime,
-};
+use crate::{DetachedLease, Error, Key, Lease, LeaseState, LossReason, ReleaseOutcome};
 
 /// A held lock. Its lease is renewed in the background, and dropping the guard releases the lock.
 ///
@@ -30,104 +16,56 @@ use crate::{
 /// releases. If [`min_hold`](crate::Lock::min_hold) is not over, the key stays for the rest of it.
 #[derive(Debug)]
 #[must_use = "a guard that is dropped at once holds nothing"]
-pub struct LockGuard {
-    client: Arc<Inner>,
-    lease: Lease,
-    handle: LeaseHandle,
-    /// Whether there is nothing to release any more.
-    released: bool,
-}
+pub struct LockGuard(pub(crate) Guard);
 
 impl LockGuard {
-    /// Returns the guard of `grant`, whose lease is renewed from now on. If the client was closed meanwhile, the lease is
-    /// released instead.
-    pub(crate) fn register(
-        client: &Arc<Inner>,
-        options: &LockOptions,
-        grant: Grant,
-        ticket: Option<Ticket>,
-    ) -> Result<Self, Error> {
-        let clock = &client.state.clock;
-        let (telemetry, now) = (LeaseTelemetry::begin(options, &grant, clock), clock.now());
-        let ((lease, handle), is_closed) = client.lease_worker.with_manager(|manager| {
-            (manager.register(grant, telemetry, ticket, now), manager.is_closing())
-        });
-        if is_closed {
-            return Err(Error::Closed);
-        }
-        if client.is_quorum() {
-            lease.mark_of_quorum();
-        }
-        Ok(Self { client: Arc::clone(client), lease, handle, released: false })
-    }
-
-    /// Returns a share of the lease that an enclosing call holds. It has nothing to release.
-    pub(crate) fn shared(client: Arc<Inner>, held: HeldLease) -> Self {
-        Self { client, lease: held.lease, handle: held.handle, released: true }
-    }
-
-    /// Keeps the key for `min` from now on, even if the guard is released earlier.
-    pub(crate) fn set_min_hold(&mut self, min: Duration) {
-        if !self.is_shared() {
-            let (handle, now) = (self.handle, self.client.state.clock.now());
-            let worker = &self.client.lease_worker;
-            self.handle = worker.with_manager(|manager| manager.set_min_hold(handle, min, now));
-        }
-    }
-
-    /// Returns whether it is a share of the lease that an enclosing call holds.
     pub(crate) const fn is_shared(&self) -> bool {
-        self.released
+        self.0.is_shared()
     }
 
-    /// Returns the error for the owner of a lost lease.
     pub(crate) fn loss(&self) -> Option<Error> {
-        match self.state() {
-            LeaseState::Lost(reason) => Some(Error::Lost { key: self.key().clone(), reason }),
-            _ => None,
-        }
+        self.0.loss()
     }
 
-    /// Returns the lease for the scope of a body.
     pub(crate) fn held(&self) -> HeldLease {
-        HeldLease { client: self.client.id(), lease: self.lease.clone(), handle: self.handle }
+        self.0.held()
     }
 
     /// Returns the lock's key, prefix included.
     #[must_use]
     pub fn key(&self) -> &Key {
-        self.lease.key()
+        self.lease().key()
     }
 
     /// Returns a view of the lease that can be cloned and moved elsewhere.
     #[must_use]
     pub const fn lease(&self) -> &Lease {
-        &self.lease
+        self.0.lease()
     }
 
     /// Returns the fencing token, if [`Lock::fence`](crate::Lock::fence) requested one: a number that increases with
     /// every grant of the key. The store that is written to must reject a lower one than it has seen.
     #[must_use]
     pub fn fence(&self) -> Option<u64> {
-        self.lease.fence()
+        self.lease().fence()
     }
 
     /// Returns whether the lock is certainly still held. No I/O: the local clock decides.
     #[must_use]
     pub fn is_held(&self) -> bool {
-        self.lease.is_held()
+        self.lease().is_held()
     }
 
     /// Returns how long the lock is certainly still held if nothing renews it.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        self.lease.remaining()
+        self.lease().remaining()
     }
 
     /// Returns the state of the lease. Once lost, it stays lost.
     #[must_use]
     pub fn state(&self) -> LeaseState {
-        self.lease.state()
+        self.lease().state()
     }
 
     /// Resolves when the lease is lost, with the reason.
@@ -135,7 +73,7 @@ impl LockGuard {
     /// # Cancel safety
     /// Dropping the future loses nothing.
     pub async fn lost(&self) -> LossReason {
-        self.lease.lost().await
+        self.lease().lost().await
     }
 
     /// Renews the lease at once for `ttl`, and returns how long the lock is certainly held then.
@@ -164,21 +102,7 @@ impl LockGuard {
     /// # Cancel safety
     /// The extension goes on if the future is dropped.
     pub async fn extend(&self, ttl: Duration) -> Result<Duration, Error> {
-        let ttl = Ttl::new(ttl)?;
-        if self.client.state.is_forked() {
-            return Err(Error::Closed);
-        }
-        let (worker, now) = (&self.client.lease_worker, self.client.state.clock.now());
-        let extension = worker.with_manager(|manager| manager.extend(self.handle, ttl, now));
-        let clock = &self.client.state.clock;
-        let timer = async {
-            match Runtime::current() {
-                Some(runtime) => runtime.sleep_past(clock, extension.deadline()).await,
-                // The lease manager ends the wait.
-                None => std::future::pending().await,
-            }
-        };
-        Tracked::new(clock, extension.finish(&self.lease, timer)).await
+        self.0.extend(ttl).await
     }
 
     /// Ends the guard without releasing the lock, and returns the lease as a value for [`Client::resume`].
@@ -193,18 +117,7 @@ impl LockGuard {
     ///
     /// [`Client::resume`]: crate::Client::resume
     pub fn detach(mut self) -> Result<DetachedLease, Error> {
-        if self.is_shared() {
-            return Err(ConfigError::SharedLease.into());
-        }
-        if self.client.state.is_forked() {
-            return Err(Error::Closed);
-        }
-        let (client, now) = (Arc::clone(&self.client), self.client.state.clock.now());
-        let detached = client
-            .lease_worker
-            .with_manager(|manager| manager.detach(&self.lease, self.handle, now))?;
-        self.released = true;
-        Ok(detached)
+        self.0.detach()
     }
 
     /// Releases the lock, and returns the outcome.
@@ -216,80 +129,22 @@ impl LockGuard {
     /// # Cancel safety
     /// The lease ends when this is called. If the future is dropped, the release is sent again in the background.
     pub async fn release(mut self) -> Result<ReleaseOutcome, Error> {
-        if self.is_shared() {
-            return Ok(shared_outcome(self.state()));
-        }
-        if self.client.state.is_forked() {
-            return Err(Error::Closed);
-        }
-        let client = Arc::clone(&self.client);
-        let reply = Self::send_release(&client, &mut self.start_release()).await;
-        self.finish_release(reply)
+        self.0.release().await
     }
 
-    /// Drops guards, the last one first. Only blocking code waits for their releases, for at most `limit`.
-    pub(crate) fn drop_all(guards: Vec<Self>, _limit: Duration) {
+    /// Drops guards, the last one first.
+    pub(crate) fn drop_all(guards: Vec<Self>) {
         guards.into_iter().rev().for_each(drop);
     }
 
     /// Releases several locks of one client with one request. Returns the results in the order of the guards.
     pub(crate) async fn release_all(mut guards: Vec<Self>) -> Vec<Result<ReleaseOutcome, Error>> {
-        let Some(client) = guards.first().map(|guard| Arc::clone(&guard.client)) else {
-            return Vec::new();
-        };
-        let own = guards.iter().filter(|guard| !guard.is_shared() && !client.state.is_forked());
-        let mut releases = ReleaseBatch::new(own.map(Self::start_release).collect());
-        let mut replies = Self::send_release(&client, &mut releases).await.into_iter();
-        let finish = |guard: &mut Self| {
-            if guard.is_shared() {
-                return Ok(shared_outcome(guard.state()));
-            }
-            // After a fork, there is none.
-            replies.next().map_or(Err(Error::Closed), |reply| guard.finish_release(reply))
-        };
-        guards.iter_mut().map(finish).collect()
-    }
-
-    fn start_release(&self) -> Release {
-        let now = self.client.state.clock.now();
-        let worker = &self.client.lease_worker;
-        worker.with_manager(|manager| manager.start_release(&self.lease, self.handle, now))
-    }
-
-    async fn send_release<M: StateMachine<Channel = ()>>(
-        client: &Inner,
-        release: &mut M,
-    ) -> M::Output {
-        let clock = &client.state.clock;
-        let driving = driver::drive_sequential(release, clock, |op, timeout| {
-            let backend = &*client.backend;
-            async move { backend::execute(backend, ConnectionRole::Commands, &op, timeout).await }
-        });
-        Tracked::new(clock, driving).await
-    }
-
-    fn finish_release(&mut self, reply: ReleaseReply) -> Result<ReleaseOutcome, Error> {
-        self.released = true;
-        let (worker, now) = (&self.client.lease_worker, self.client.state.clock.now());
-        let finished = worker.with_manager(|manager| manager.finish_release(reply, now));
-        self.lease.end_watch();
-        finished.map_err(|error| {
-            let key = Some(self.lease.key().clone());
-            Error::Backend { key, operation: Operation::Release, error }
-        })
+        Guard::release_all(guards.iter_mut().map(|guard| &mut guard.0).collect()).await
     }
 }
 
 impl Drop for LockGuard {
     fn drop(&mut self) {
-        // After a fork, the other process holds the lock.
-        if !self.released && !self.client.state.is_forked() {
-            let (lease, handle, now) = (&self.lease, self.handle, self.client.state.clock.now());
-            let release = |manager: &mut tairlock_core::proto::LeaseManager<_>| {
-                manager.release_in_background(lease, handle, now);
-            };
-            self.client.lease_worker.with_manager(release);
-            lease.end_watch();
-        }
+        self.0.release_in_background();
     }
 }

@@ -1,16 +1,13 @@
 //! [`RwLock`]: a lock with one writer or many readers.
 
-use std::{ops::Deref, sync::Arc, time::Duration};
+use std::{ops::Deref, sync::Arc};
 
-use tairlock_core::{
-    lease::{downgrade, holders::Holders},
-    options::LockOptions,
-    token::permits::Permits,
-};
+use tairlock_core::{lease::holders::Holders, options::LockOptions, token::permits::Permits};
 
 use super::{Lock, guard::LockGuard};
 use crate::{
-    DetachedLease, Error, ReleaseOutcome, client::inner::Inner, driver::commands::request,
+    DetachedLease, Error, ReleaseOutcome,
+    driver::{ClientCore, complete},
 };
 
 /// A lock that one writer or any number of readers can hold. See [`Client::rw_lock`](crate::Client::rw_lock).
@@ -35,7 +32,7 @@ use crate::{
 #[derive(Clone, Debug)]
 #[must_use = "a lock is not held before `read` or `write`"]
 pub struct RwLock {
-    client: Result<Arc<Inner>, Error>,
+    client: Result<Arc<ClientCore>, Error>,
     request: Result<LockOptions, Error>,
 }
 
@@ -62,8 +59,7 @@ impl RwLock {
     /// # Cancel safety
     /// As [`Lock::acquire`].
     pub async fn write(&self) -> Result<WriteGuard, Error> {
-        let guard = self.writer().acquire().await?;
-        Ok(WriteGuard::new(self.client.clone()?, guard))
+        self.writer().acquire().await.map(WriteGuard::new)
     }
 
     /// Acquires the lock for reading if no writer holds it or waits. `Ok(None)` means that one does.
@@ -85,8 +81,7 @@ impl RwLock {
     /// # Cancel safety
     /// As [`Lock::acquire`].
     pub async fn try_write(&self) -> Result<Option<WriteGuard>, Error> {
-        let Some(guard) = self.writer().try_acquire().await? else { return Ok(None) };
-        Ok(Some(WriteGuard::new(self.client.clone()?, guard)))
+        Ok(self.writer().try_acquire().await?.map(WriteGuard::new))
     }
 
     /// Returns the reader's part as a [`Lock`], to acquire it together with others ([`Client::lock_all`]).
@@ -119,7 +114,8 @@ impl RwLock {
     }
 
     fn lock(&self, permits: Permits) -> Lock {
-        Lock::new(self.client.clone(), self.request.clone()).with_permits(permits)
+        Lock::new(self.client.clone(), self.request.clone())
+            .map_options(|options| options.with_permits(permits))
     }
 }
 
@@ -127,14 +123,13 @@ impl RwLock {
 #[derive(Debug)]
 #[must_use = "a guard that is dropped at once holds nothing"]
 pub struct WriteGuard {
-    client: Arc<Inner>,
     guard: LockGuard,
 }
 
 impl WriteGuard {
     /// Returns the guard of a writer.
-    pub(crate) const fn new(client: Arc<Inner>, guard: LockGuard) -> Self {
-        Self { client, guard }
+    pub(crate) const fn new(guard: LockGuard) -> Self {
+        Self { guard }
     }
 
     /// Becomes a reader, without a gap in which another writer could hold the lock. Readers that wait receive it too.
@@ -148,18 +143,8 @@ impl WriteGuard {
     /// # Cancel safety
     /// If the future is dropped, the lock is released.
     pub async fn downgrade(self) -> Result<LockGuard, Error> {
-        let Self { client, guard } = self;
-        if guard.is_shared() {
-            // The lease is that of an enclosing call, which still writes.
-            return Ok(guard);
-        }
-        let op = downgrade::op(guard.lease(), guard.held().handle.ttl());
-        let reply = request(&client, op, true).await;
-        if let Err(error) = reply.and_then(|reply| downgrade::on_reply(guard.lease(), reply)) {
-            // The request may have used up the response timeout.
-            LockGuard::drop_all(vec![guard], Duration::ZERO);
-            return Err(error);
-        }
+        let (clock, mut guard) = (self.guard.0.clock().clone(), self.guard);
+        complete(&clock, guard.0.downgrade()).await?;
         Ok(guard)
     }
 

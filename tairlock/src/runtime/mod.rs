@@ -54,6 +54,19 @@ impl Io for AsyncIo {
         spawn_background(task);
     }
 
+    fn spawn_worker(&self, task: BoxFuture<'static, ()>) -> std::io::Result<()> {
+        #[cfg(feature = "tokio")]
+        tokio::background()?;
+        #[cfg(all(feature = "smol", not(feature = "tokio")))]
+        smol::background()?;
+        spawn_background(task);
+        Ok(())
+    }
+
+    fn lease_timer(&self) -> fn(Timestamp) -> Option<Sleep> {
+        |at| Some(Runtime::current()?.sleep_until(at))
+    }
+
     fn spawn(&self, task: BoxFuture<'static, ()>) {
         match Runtime::current() {
             Some(runtime) => runtime.spawn(task),
@@ -110,13 +123,6 @@ impl Runtime {
     /// Sleeps until `at` on `clock`.
     pub(crate) fn sleep_until_on(self, clock: &Clock, at: Timestamp) -> BoxFuture<'static, ()> {
         clock.sleep_until(at, |at| self.sleep_until(at))
-    }
-
-    /// Sleeps until `clock` has reached `at`. A paused tokio ends its timers early, as soon as only other threads have work.
-    pub(crate) async fn sleep_past(self, clock: &Clock, at: Timestamp) {
-        while clock.now() < at {
-            self.sleep_until_on(clock, at).await;
-        }
     }
 
     pub(crate) fn sleep(self, duration: Duration) -> BoxFuture<'static, ()> {
@@ -178,25 +184,8 @@ impl Runtime {
     }
 }
 
-/// Starts the background thread, unless it runs. Call it before an acquire: without the thread, no lease is renewed.
-pub(crate) fn ensure_background() -> Result<(), BackendError> {
-    #[cfg(feature = "tokio")]
-    let started = tokio::background().map(drop);
-    #[cfg(all(feature = "smol", not(feature = "tokio")))]
-    let started = smol::background().map(drop);
-    // A compile error says so, and is the only one.
-    #[cfg(not(any(feature = "tokio", feature = "smol")))]
-    let started = Ok::<_, std::io::Error>(());
-    started.map_err(|error| {
-        let text = format!(
-            "cannot renew leases: the operating system provides no thread ({error}); raise its limit"
-        );
-        BackendError::new(BackendErrorKind::Config, text)
-    })
-}
-
 /// Runs `task` on the background thread, of which a process has one. The thread outlives every runtime of the
-/// program, and no task of the program can block it. Without the thread ([`ensure_background`]), the task is dropped.
+/// program, and no task of the program can block it. Without the thread, the task is dropped.
 pub(crate) fn spawn_background(task: BoxFuture<'static, ()>) {
     #[cfg(feature = "tokio")]
     return tokio::spawn_background(task);

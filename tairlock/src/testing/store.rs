@@ -14,7 +14,7 @@ use tairlock_core::{
 };
 
 use super::settle::{advance, wait_until, watch};
-use crate::{Client, ClientBuilder, Key, LossReason, client::inner::Inner};
+use crate::{Client, ClientBuilder, Key, LossReason, driver::ClientCore};
 
 /// The machine of [`TestStore::client`].
 const OWN_MACHINE: &str = "test";
@@ -323,6 +323,6 @@ impl TestStore {
 }
 
 /// Returns whether a call of this client waits for `key`.
-fn has_waiter(client: &Inner, key: &Key) -> bool {
+fn has_waiter(client: &ClientCore, key: &Key) -> bool {
     client.state.keys.waiting(key) > 0
 }

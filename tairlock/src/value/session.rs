@@ -10,7 +10,10 @@ use tairlock_core::{
     value::{Change, ValueRequest, WorkingCopy},
 };
 
-use crate::{Codec, Error, client::inner::Inner, driver::complete};
+use crate::{
+    Codec, Error,
+    driver::{ClientCore, complete},
+};
 
 /// An update in progress: the caller takes a copy, changes it, and commits the change, until a commit succeeds.
 #[derive(Debug)]
@@ -28,13 +31,13 @@ pub(crate) struct UpdateSession<'a, T> {
 
 impl<'a, T> UpdateSession<'a, T> {
     pub(super) fn begin(
-        inner: &'a Arc<Inner>,
+        inner: &'a Arc<ClientCore>,
         request: &'a ValueRequest,
         cached: &Arc<CacheEntry>,
         codec: Codec<T>,
     ) -> Result<Self, Error> {
         let body = Body::of_update(inner.id(), &request.key, request.attempts)?;
-        let (call, clock) = (UpdateCall::begin(&inner.core, request, cached)?, &inner.state.clock);
+        let (call, clock) = (UpdateCall::begin(inner, request, cached)?, &inner.state.clock);
         let working = WorkingCopy::new(request, codec);
         Ok(Self { request, body, working, call, clock, next: None, refusal: None })
     }

@@ -26,7 +26,7 @@ const TWINS: [&str; 24] = [
     "client/resume.rs",
     "election/guard.rs",
     "election/mod.rs",
-    "lock/holders.rs",
+    "lock/mod.rs",
     "lock/multi.rs",
     "lock/rw_lock.rs",
     "lock/semaphore.rs",
@@ -41,14 +41,13 @@ const TWINS: [&str; 24] = [
 
 /// Files of both crates whose code differs, because drivers wait in different ways. The documentation of their public
 /// items has one source.
-const FACES: [&str; 7] = [
+const FACES: [&str; 6] = [
     "client/builder.rs",
     "client/cluster.rs",
     "client/connect.rs",
     "client/mod.rs",
     "client/sentinel.rs",
     "lock/guard.rs",
-    "lock/mod.rs",
 ];
 
 /// Items whose documentation differs, with the reason.

@@ -2,49 +2,45 @@
 
 use std::{
     fmt,
-    panic::AssertUnwindSafe,
+    future::poll_fn,
+    panic::{AssertUnwindSafe, catch_unwind},
     pin::pin,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
+    task::Poll,
     time::Duration,
 };
 
 use event_listener::{Event, EventListener};
-use futures_util::{
-    FutureExt,
-    future::{Either, select},
+
+use super::{
+    backend::{self, Backend, ConnectionRole, SharedConnection},
+    io::{BoxFuture, Io, sleep_past},
+    listener::Listener,
+    lock,
+    run::{Transport, run},
+    tracked::Tracked,
 };
-use tairlock_core::{
-    client::invalidations::no_listener,
-    client::state::ClientState,
+use crate::{
+    BackendError, BackendErrorKind,
+    client::{invalidations::no_listener, state::ClientState},
     lease::expiry::Timers,
     op::{Op, Response},
     proto::{LeaseChannel, LeaseManager},
-    sync::lock_ignoring_poison,
     telemetry::{describe, log_worker_restart},
     time::Clock,
-};
-
-use crate::{
-    BackendError,
-    backend::{self, Backend, ConnectionRole, SharedConnection},
-    driver::{
-        self, Transport,
-        listener::Listener,
-        tracked::{Tracked, spawn_tracked},
-    },
-    runtime::{BoxFuture, Runtime, ensure_background},
 };
 
 /// The pause before the worker continues after a panic.
 const RESTART_PAUSE: Duration = Duration::from_millis(10);
 
-/// Renews every lease of a client and completes its releases, on the background thread.
-pub(crate) struct LeaseWorker {
+/// Renews every lease of a client and completes its releases, in the background.
+pub struct LeaseWorker {
     manager: Mutex<LeaseManager<SharedConnection>>,
     clock: Clock,
+    io: Arc<dyn Io>,
     backend: Arc<dyn Backend>,
     /// `None` if the client has none. Then no lease is watched.
     listener: Option<Arc<Listener>>,
@@ -57,18 +53,16 @@ pub(crate) struct LeaseWorker {
 }
 
 impl LeaseWorker {
-    pub(crate) fn new(
+    pub(super) fn new(
+        io: Arc<dyn Io>,
         backend: Arc<dyn Backend>,
         listener: Option<Arc<Listener>>,
         state: &ClientState,
     ) -> Arc<Self> {
         describe();
-        let clock = state.clock.clone();
-        let nodes = Arc::clone(&backend);
-        let sleep_until = |at| Some(Runtime::current()?.sleep_until(at));
-        let timers = Timers { sleep_until, clock: clock.clone() };
+        let (clock, nodes) = (state.clock.clone(), Arc::clone(&backend));
+        let timers = Timers { sleep_until: io.lease_timer(), clock: clock.clone() };
         let watched = listener.as_ref().map(|listener| Arc::clone(listener.watched_keys()));
-        let wake = Arc::clone(state.keys.wake_worker());
         let manager = LeaseManager::new(state.timeouts.response)
             .with_fence_retention(state.fence_retention)
             .with_nodes(move |key| nodes.node_of(key))
@@ -78,44 +72,63 @@ impl LeaseWorker {
         Arc::new(Self {
             manager: Mutex::new(manager),
             clock,
+            io,
             backend,
             listener,
-            wake,
+            wake: Arc::clone(state.keys.wake_worker()),
             progress: Event::new(),
             is_running: AtomicBool::new(false),
         })
     }
 
-    /// Starts the background thread, unless it runs. Without it, no lease is renewed.
-    pub(crate) fn ensure_running(self: &Arc<Self>) -> Result<(), BackendError> {
-        ensure_background()?;
-        // It also releases the lock of a caller whose future is polled once, and never again.
-        if !self.is_running.load(Ordering::Relaxed)
-            && !self.is_running.swap(true, Ordering::Relaxed)
-        {
-            self.start();
+    /// Returns whether there is a task. Without one, nothing is renewed.
+    pub fn is_running(&self) -> bool {
+        self.is_running.load(Ordering::Relaxed)
+    }
+
+    /// Starts the task, unless it runs. Call it before an acquire: the task renews the lease, and also releases the lock of
+    /// a caller whose future is polled once, and never again.
+    ///
+    /// # Errors
+    /// [`BackendErrorKind::Config`] if the operating system provides no thread.
+    pub fn ensure_running(self: &Arc<Self>) -> Result<(), BackendError> {
+        if self.is_running() {
+            return Ok(());
         }
+        let manager = lock(&self.manager);
+        let is_running = self.is_running.swap(true, Ordering::Relaxed);
+        drop(manager);
+        if is_running { Ok(()) } else { self.start() }
+    }
+
+    fn start(self: &Arc<Self>) -> Result<(), BackendError> {
+        let task = Tracked::background(&self.clock, Arc::clone(self).work());
+        self.io.spawn_worker(Box::pin(task)).map_err(|error| {
+            let _manager = lock(&self.manager);
+            self.is_running.store(false, Ordering::Relaxed);
+            let text = format!(
+                "cannot renew leases: the operating system provides no thread ({error}); raise its limit"
+            );
+            BackendError::new(BackendErrorKind::Config, text)
+        })?;
+        self.clock.run_background();
         Ok(())
     }
 
-    fn start(self: &Arc<Self>) {
-        let worker = Arc::clone(self);
-        spawn_tracked(&self.clock, async move { worker.run().await });
-    }
-
     /// Applies `change` to the manager, and starts or wakes the task if the manager now has something to do earlier.
-    pub(crate) fn with_manager<T>(
+    pub fn with_manager<T>(
         self: &Arc<Self>,
         change: impl FnOnce(&mut LeaseManager<SharedConnection>) -> T,
     ) -> T {
-        let mut manager = lock_ignoring_poison(&self.manager);
+        let mut manager = lock(&self.manager);
         let output = change(&mut manager);
         let needs_wakeup = manager.needs_wakeup();
         let start = !manager.is_idle() && !self.is_running.swap(true, Ordering::Relaxed);
         let notices = manager.take_notices();
         drop(manager);
         if start {
-            self.start();
+            // Without a thread, the next change tries again. Until then a lease ends with its TTL.
+            _ = self.start();
         } else if needs_wakeup {
             self.wake.notify(1);
         }
@@ -124,48 +137,51 @@ impl LeaseWorker {
         output
     }
 
-    async fn run(&self) {
-        if let Some(runtime) = Runtime::current() {
-            loop {
-                let notified = self.listen();
-                let driving = driver::drive(&self.manager, self, notified, (runtime, &self.clock));
-                if AssertUnwindSafe(driving).catch_unwind().await.is_err() {
-                    lock_ignoring_poison(&self.manager).interrupt(self.clock.now());
-                    log_worker_restart();
-                    let restart_at = self.clock.now() + RESTART_PAUSE;
-                    runtime.sleep_until_on(&self.clock, restart_at).await;
-                    continue;
-                }
-                let manager = lock_ignoring_poison(&self.manager);
-                // A guard may have registered or released a lease since the manager was done.
-                if manager.is_idle() {
-                    self.is_running.store(false, Ordering::Relaxed);
-                    break;
-                }
+    async fn work(self: Arc<Self>) {
+        loop {
+            let mut running =
+                pin!(run(&self.manager, &*self, self.listen(), (&*self.io, &self.clock)));
+            let has_panicked = poll_fn(|cx| {
+                let polled = catch_unwind(AssertUnwindSafe(|| running.as_mut().poll(cx)));
+                polled.map_or(Poll::Ready(true), |polled| polled.map(|()| false))
+            });
+            if has_panicked.await {
+                lock(&self.manager).interrupt(self.clock.now());
+                log_worker_restart();
+                self.io.sleep_until_on(&self.clock, self.clock.now() + RESTART_PAUSE).await;
+                continue;
+            }
+            let manager = lock(&self.manager);
+            // A guard may have registered or released a lease since the manager was done.
+            if manager.is_idle() {
+                self.is_running.store(false, Ordering::Relaxed);
+                break;
             }
         }
         self.on_idle();
     }
 
     /// Waits until every release is complete, for at most `timeout`. Returns whether it is.
-    pub(crate) async fn wait_idle(&self, runtime: Runtime, timeout: Duration) -> bool {
-        let idle = async {
+    pub(super) async fn wait_idle(&self, timeout: Duration) -> bool {
+        let mut idle = pin!(async {
             loop {
                 let progress = self.progress.listen();
-                if lock_ignoring_poison(&self.manager).is_idle() {
-                    return;
+                if lock(&self.manager).is_idle() {
+                    return true;
                 }
                 progress.await;
             }
-        };
-        let over = pin!(runtime.sleep_past(&self.clock, self.clock.now() + timeout));
-        let idle = pin!(idle);
-        let first = Tracked::new(&self.clock, select(idle, over)).await;
-        matches!(first, Either::Left(_))
+        });
+        let mut over = pin!(sleep_past(&*self.io, &self.clock, self.clock.now() + timeout));
+        let first = poll_fn(|cx| match idle.as_mut().poll(cx) {
+            Poll::Pending => over.as_mut().poll(cx).map(|()| false),
+            ready => ready,
+        });
+        Tracked::new(&self.clock, first).await
     }
 
     /// Releases every lease. The task ends afterwards.
-    pub(crate) fn close(self: &Arc<Self>) {
+    pub(super) fn close(self: &Arc<Self>) {
         self.with_manager(|manager| manager.close(self.clock.now()));
     }
 }
@@ -197,7 +213,7 @@ impl Transport<LeaseChannel<SharedConnection>> for LeaseWorker {
     }
 
     fn on_idle(&self) {
-        let notices = lock_ignoring_poison(&self.manager).take_notices();
+        let notices = lock(&self.manager).take_notices();
         notices.deliver();
         self.progress.notify(usize::MAX);
     }

@@ -3,7 +3,13 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use tairlock_core::{
+use super::{
+    backend::{Backend, SharedConnection},
+    io::Io,
+    tracked::Tracked,
+};
+use crate::{
+    BackendError,
     client::invalidations::Invalidations,
     keys::Keys,
     op::{Op, Response},
@@ -11,33 +17,33 @@ use tairlock_core::{
     time::Clock,
 };
 
-use crate::{
-    BackendError,
-    backend::{Backend, SharedConnection},
-    driver::tracked::spawn_tracked,
-};
-
-/// Wakes the waiters of a client, and its lease worker. It connects, on the background thread, when one of them first uses
+/// Wakes the waiters of a client, and its lease worker. It connects, in the background, when one of them first uses
 /// it.
-pub(crate) struct Listener {
+pub(super) struct Listener {
+    io: Arc<dyn Io>,
     backend: Arc<dyn Backend>,
     invalidations: Invalidations<SharedConnection>,
     clock: Clock,
 }
 
 impl Listener {
-    pub(crate) fn new(backend: Arc<dyn Backend>, keys: Arc<Keys>, clock: Clock) -> Arc<Self> {
+    pub(super) fn new(
+        io: Arc<dyn Io>,
+        backend: Arc<dyn Backend>,
+        keys: Arc<Keys>,
+        clock: Clock,
+    ) -> Arc<Self> {
         let invalidations = Invalidations::new(keys);
-        Arc::new(Self { backend, invalidations, clock })
+        Arc::new(Self { io, backend, invalidations, clock })
     }
 
     /// Returns the keys whose changes wake the lease worker.
-    pub(crate) const fn watched_keys(&self) -> &Arc<WatchedKeys> {
+    pub(super) const fn watched_keys(&self) -> &Arc<WatchedKeys> {
         self.invalidations.watched_keys()
     }
 
     /// Sends `op` on the tracking connection. Without a connection it fails at once, and starts to connect if it should.
-    pub(crate) async fn send(
+    pub(super) async fn send(
         self: &Arc<Self>,
         op: &Op,
         timeout: Duration,
@@ -46,7 +52,9 @@ impl Listener {
             ListenerAccess::Ready(generation, connection) => (generation, connection),
             ListenerAccess::Connect(generation, error) => {
                 let listener = Arc::clone(self);
-                spawn_tracked(&self.clock, async move { listener.connect(generation).await });
+                let connecting = Tracked::background(&self.clock, listener.connect(generation));
+                self.io.spawn_background(Box::pin(connecting));
+                self.clock.run_background();
                 return Err(error);
             }
             ListenerAccess::Unavailable(error) => return Err(error),
@@ -71,7 +79,7 @@ impl Listener {
     }
 
     /// Closes the connection, for good.
-    pub(crate) fn close(&self) {
+    pub(super) fn close(&self) {
         drop(self.invalidations.close());
     }
 }

@@ -1,0 +1,293 @@
+//! The acquisition of one lock, and of several.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use event_listener::EventListener;
+
+use super::{
+    backend::{self, ConnectionRole, SharedConnection},
+    client::ClientCore,
+    guard::{Guard, end_drop_streak},
+    io::BoxFuture,
+    lock,
+    run::{Transport, run},
+    tracked::Tracked,
+};
+use crate::{
+    BackendError, Error, Key, Operation, Ttl,
+    client::state::ClientState,
+    lease::set::LockSet,
+    macro_support::reentrancy::find_reentrant,
+    op::{Op, Response},
+    options::LockOptions,
+    proto::{Acquire, Channel, OrphanedToken, Together},
+    telemetry::{AcquireTelemetry, WaiterGauge, log_outage},
+};
+
+/// Acquires a lock, or a share of it if an enclosing call holds it.
+///
+/// # Errors
+/// As `Lock::acquire`.
+pub async fn acquire(client: &Arc<ClientCore>, options: &LockOptions) -> Result<Guard, Error> {
+    let ClientState { clock, label, .. } = &client.state;
+    let telemetry = AcquireTelemetry::begin(options, label, clock);
+    let acquiring = async {
+        if let Some(held) = find_reentrant(client.id(), options)? {
+            return Ok(Guard::shared(Arc::clone(client), held));
+        }
+        AcquireCall::new(client, options).finish(options).await
+    };
+    let acquired = Tracked::new(clock, acquiring).await;
+    telemetry.record(&acquired, Guard::is_shared);
+    acquired
+}
+
+/// Acquires a lock if it is free now.
+///
+/// # Errors
+/// As `Lock::try_acquire`.
+pub async fn try_acquire(
+    client: &Arc<ClientCore>,
+    options: &LockOptions,
+) -> Result<Option<Guard>, Error> {
+    let options = LockOptions { wait: Duration::ZERO, ..options.clone() };
+    match acquire(client, &options).await {
+        Ok(guard) => Ok(Some(guard)),
+        Err(Error::Busy { .. } | Error::WouldDeadlock { .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Acquires all locks in their order, or none.
+///
+/// # Errors
+/// As `LockAll::acquire`.
+pub async fn acquire_set(client: &Arc<ClientCore>, all: &LockSet) -> Result<Vec<Guard>, Error> {
+    let mut guards = Tracked::new(&client.state.clock, acquire_each(client, all)).await?;
+    if let Some(lost) = guards.iter().find_map(Guard::loss) {
+        Guard::release_all_at_drop(guards.iter_mut().collect(), Duration::MAX).await;
+        return Err(lost);
+    }
+    for (guard, options) in guards.iter_mut().zip(all.locks()) {
+        if let Some(min) = options.hold.min {
+            guard.set_min_hold(min);
+        }
+    }
+    Ok(guards)
+}
+
+async fn acquire_each(client: &Arc<ClientCore>, all: &LockSet) -> Result<Vec<Guard>, Error> {
+    let clock = &client.state.clock;
+    let began = clock.now();
+    let mut guards = Vec::with_capacity(all.locks().len());
+    loop {
+        let mut remaining = all.remaining(guards.len(), began, clock.now()).peekable();
+        let Some(next) = remaining.peek() else { return Ok(guards) };
+        let is_alone = client.is_quorum() || is_held_by_caller(client, next);
+        let acquired = if is_alone {
+            acquire(client, next).await.map(|guard| guards.push(guard))
+        } else {
+            acquire_next(client, remaining, &mut guards).await
+        };
+        if let Err(error) = acquired {
+            let now = clock.now();
+            let limit = all.rollback_time(began, client.state.timeouts.response, now);
+            Guard::release_all_at_drop(guards.iter_mut().collect(), limit).await;
+            return Err(all.map_error(error, began, now));
+        }
+    }
+}
+
+/// Acquires the first of `locks`, after a wait if it is busy. The same request acquires those behind it that are free.
+async fn acquire_next(
+    client: &Arc<ClientCore>,
+    locks: impl Iterator<Item = LockOptions>,
+    guards: &mut Vec<Guard>,
+) -> Result<(), Error> {
+    let ClientState { clock, label, .. } = &client.state;
+    let (mut together, mut calls, mut begun) = (Together::default(), Vec::new(), Vec::new());
+    for options in locks.take_while(|options| !is_held_by_caller(client, options)) {
+        let call = AcquireCall::new(client, &options);
+        let is_added = together.add(&mut lock(call.machine()), clock.now());
+        if is_added || calls.is_empty() {
+            calls.push(call);
+            begun.push((AcquireTelemetry::begin(&options, label, clock), options));
+        }
+        if !is_added {
+            break;
+        }
+    }
+    let mut granted = 0;
+    if let Some((op, timeout)) = together.request() {
+        let reply = AcquireCall::send_together(&calls, &op, timeout).await;
+        granted = together.on_reply(calls.iter().map(AcquireCall::machine), reply, clock.now());
+    }
+    // The call holds no lock behind one that it waits for. Otherwise, two calls could wait for each other.
+    // A call that does not wait keeps them: after a redirect of an earlier key, it would find its own release still under way,
+    // and report that lock as busy.
+    if begun.iter().any(|(_, options)| !options.wait.is_zero()) {
+        calls.truncate(granted + 1);
+        begun.truncate(granted + 1);
+    }
+    for (mut call, (telemetry, options)) in calls.into_iter().zip(begun) {
+        let acquired = call.finish(&options).await;
+        telemetry.record(&acquired, Guard::is_shared);
+        guards.push(acquired?);
+    }
+    Ok(())
+}
+
+/// Returns whether an enclosing call holds the lock, so that the caller shares its lease or fails.
+fn is_held_by_caller(client: &Arc<ClientCore>, options: &LockOptions) -> bool {
+    !matches!(find_reentrant(client.id(), options), Ok(None))
+}
+
+/// An acquire under way. Dropped before the grant, it has the tokens released that it may have left on the server.
+struct AcquireCall<'a> {
+    client: &'a Arc<ClientCore>,
+    /// On the heap, because futures are moved, and the machine is most of an acquire's.
+    machine: Box<Mutex<Acquire>>,
+    waiters: Mutex<WaiterGauge>,
+    connections: Mutex<UsedConnections>,
+    key: Key,
+    ttl: Ttl,
+}
+
+/// The connections that carried the acquire.
+#[derive(Default)]
+struct UsedConnections {
+    last: Option<SharedConnection>,
+    /// Whether there may have been others, as in a pool. A release may then overtake the acquire, and is sent twice.
+    is_several: bool,
+}
+
+impl<'a> AcquireCall<'a> {
+    fn new(client: &'a Arc<ClientCore>, options: &LockOptions) -> Self {
+        let waiters = Mutex::new(WaiterGauge::new(options));
+        let machine = client.state.begin_acquire(options);
+        let (key, machine) = (options.key.clone(), Box::new(Mutex::new(machine)));
+        let connections = Mutex::default();
+        Self { client, machine, waiters, connections, key, ttl: options.ttl }
+    }
+
+    /// Waits for the lock, and returns its guard.
+    async fn finish(&mut self, options: &LockOptions) -> Result<Guard, Error> {
+        end_drop_streak();
+        let ClientCore { io, state, lease_worker, .. } = &**self.client;
+        if let Err(error) = io.check_executor().and_then(|()| lease_worker.ensure_running()) {
+            let key = Some(self.key.clone());
+            return Err(Error::Backend { key, operation: Operation::Acquire, error });
+        }
+        let outcome = run(&self.machine, self, None, (&**io, &state.clock)).await;
+        let grant = outcome.into_grant(options)?;
+        let ticket = lock(&self.machine).take_ticket();
+        Guard::register(self.client, options, grant, Some(ticket))
+    }
+
+    fn machine(&self) -> &Mutex<Acquire> {
+        &self.machine
+    }
+
+    /// Sends an operation of all `calls`, which then have the same connection.
+    async fn send_together(
+        calls: &[Self],
+        op: &Op,
+        timeout: Duration,
+    ) -> Result<Response, BackendError> {
+        let Some(first) = calls.first() else { return Ok(Response::Batch(Vec::new())) };
+        // Without its thread, nothing would release the locks of a call that fails.
+        first.client.lease_worker.ensure_running()?;
+        let connecting = first.connection(timeout);
+        let (connection, remaining) = backend::measured(connecting, timeout).await;
+        let connection = connection?;
+        for call in calls {
+            let (last, is_several) = (Some(Arc::clone(&connection)), !connection.keeps_order());
+            *lock(&call.connections) = UsedConnections { last, is_several };
+        }
+        connection.execute(op, remaining).await
+    }
+
+    async fn connection(&self, timeout: Duration) -> Result<SharedConnection, BackendError> {
+        let stateful =
+            lock(&self.connections).last.clone().filter(|connection| connection.is_stateful());
+        if let Some(connection) = stateful {
+            return Ok(connection);
+        }
+        let connection =
+            backend::connection(&*self.client.backend, ConnectionRole::Commands, timeout).await?;
+        let mut used = lock(&self.connections);
+        let is_other = used.last.as_ref().is_some_and(|last| !Arc::ptr_eq(last, &connection));
+        used.is_several |= is_other || !connection.keeps_order();
+        used.last = Some(Arc::clone(&connection));
+        Ok(connection)
+    }
+}
+
+impl Transport<Channel> for AcquireCall<'_> {
+    fn send(
+        &self,
+        channel: Channel,
+        op: Op,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Response, BackendError>> {
+        Box::pin(async move {
+            if channel == Channel::Tracking {
+                return self.client.send_tracking(&op, timeout).await;
+            }
+            if let Op::Confirmed(_) = op {
+                // It uses a connection of its own. A release is sent on another, and may overtake it.
+                lock(&self.connections).is_several = true;
+                let (backend, role) = (&*self.client.backend, ConnectionRole::Commands);
+                return backend::execute(backend, role, &op, timeout).await;
+            }
+            let connecting = self.connection(op.connect_timeout(timeout));
+            let (connection, remaining) = backend::measured(connecting, timeout).await;
+            connection?.execute(&op, remaining).await
+        })
+    }
+
+    fn respond_now(&self, channel: &Channel, op: &Op) -> Option<Result<Response, BackendError>> {
+        (*channel == Channel::Command).then(|| self.client.backend.respond_now(op)).flatten()
+    }
+
+    fn listen(&self) -> Option<EventListener> {
+        Some(lock(&self.machine).listen())
+    }
+
+    fn on_idle(&self) {
+        let mut machine = lock(&self.machine);
+        let (has_waited, outage) = (machine.has_waited(), machine.take_outage());
+        drop(machine);
+        if has_waited {
+            lock(&self.waiters).raise();
+        }
+        if let Some(error) = outage {
+            log_outage(&self.key, &error);
+        }
+    }
+}
+
+impl Drop for AcquireCall<'_> {
+    fn drop(&mut self) {
+        let orphaned = lock(&self.machine).orphaned_tokens();
+        if orphaned.is_empty() {
+            return;
+        }
+        let UsedConnections { last: channel, is_several: resend } =
+            std::mem::take(&mut *lock(&self.connections));
+        // A pool keeps no order, so the release would gain nothing by waiting there among the callers.
+        let channel = channel.filter(|last| last.keeps_order() || last.is_stateful());
+        let now = self.client.state.clock.now();
+        let expires_at = now + self.ttl.as_duration();
+        self.client.lease_worker.with_manager(|manager| {
+            for token in orphaned {
+                let (key, channel) = (self.key.clone(), channel.clone());
+                manager
+                    .release_orphan(OrphanedToken { key, token, expires_at, channel, resend }, now);
+            }
+        });
+    }
+}

@@ -1,0 +1,318 @@
+//! [`Guard`]: a held lease, and the ways to end it.
+
+use std::{cell::Cell, sync::Arc, time::Duration};
+
+use super::{
+    backend::{self, ConnectionRole},
+    client::ClientCore,
+    io::sleep_past,
+    tracked::Tracked,
+};
+use crate::{
+    ConfigError, Error, Lease, LeaseState, Operation, ReleaseOutcome, Ttl,
+    keys::Ticket,
+    lease::{detached::DetachedLease, downgrade, outcome::shared_outcome},
+    macro_support::reentrancy::HeldLease,
+    options::LockOptions,
+    proto::{
+        DropStreak, Event, Grant, LeaseHandle, Release, ReleaseBatch, ReleaseReply, StateMachine,
+        Step,
+    },
+    telemetry::LeaseTelemetry,
+    time::Clock,
+};
+
+thread_local! {
+    /// The guards that this thread drops in a row, and waits for.
+    static DROPPED: Cell<DropStreak> = const { Cell::new(DropStreak::new()) };
+}
+
+/// Records that this thread acquires a lock: the next guard that it drops begins a new row.
+pub(super) fn end_drop_streak() {
+    DROPPED.set(DropStreak::new());
+}
+
+/// A held lease. Dropped, it is released in the background.
+#[derive(Debug)]
+pub struct Guard {
+    client: Arc<ClientCore>,
+    lease: Lease,
+    handle: LeaseHandle,
+    /// Whether there is nothing to release any more.
+    released: bool,
+}
+
+impl Guard {
+    /// Returns the guard of `grant`, whose lease is renewed from now on.
+    /// If the client was closed meanwhile, the lease is released instead.
+    pub(super) fn register(
+        client: &Arc<ClientCore>,
+        options: &LockOptions,
+        grant: Grant,
+        ticket: Option<Ticket>,
+    ) -> Result<Self, Error> {
+        let clock = &client.state.clock;
+        let (telemetry, now) = (LeaseTelemetry::begin(options, &grant, clock), clock.now());
+        let ((lease, handle), is_closed) = client.lease_worker.with_manager(|manager| {
+            (manager.register(grant, telemetry, ticket, now), manager.is_closing())
+        });
+        if is_closed {
+            return Err(Error::Closed);
+        }
+        if client.is_quorum() {
+            lease.mark_of_quorum();
+        }
+        Ok(Self { client: Arc::clone(client), lease, handle, released: false })
+    }
+
+    /// Returns a share of the lease that an enclosing call holds. It has nothing to release.
+    pub(super) fn shared(client: Arc<ClientCore>, held: HeldLease) -> Self {
+        Self { client, lease: held.lease, handle: held.handle, released: true }
+    }
+
+    /// Keeps the key for `min` from now on, even if the guard is released earlier.
+    pub(super) fn set_min_hold(&mut self, min: Duration) {
+        if !self.is_shared() {
+            let (handle, now) = (self.handle, self.client.state.clock.now());
+            let worker = &self.client.lease_worker;
+            self.handle = worker.with_manager(|manager| manager.set_min_hold(handle, min, now));
+        }
+    }
+
+    /// Returns whether it is a share of the lease that an enclosing call holds.
+    #[must_use]
+    pub const fn is_shared(&self) -> bool {
+        self.released
+    }
+
+    /// Returns the error for the owner of a lost lease.
+    #[must_use]
+    pub fn loss(&self) -> Option<Error> {
+        match self.lease.state() {
+            LeaseState::Lost(reason) => Some(Error::Lost { key: self.lease.key().clone(), reason }),
+            _ => None,
+        }
+    }
+
+    /// Returns the lease for the scope of a body.
+    #[must_use]
+    pub fn held(&self) -> HeldLease {
+        HeldLease { client: self.client.id(), lease: self.lease.clone(), handle: self.handle }
+    }
+
+    /// Returns the lease.
+    #[must_use]
+    pub const fn lease(&self) -> &Lease {
+        &self.lease
+    }
+
+    /// Returns the clock of the client.
+    #[must_use]
+    pub fn clock(&self) -> &Clock {
+        &self.client.state.clock
+    }
+
+    /// Returns whether the guard must release the lock. After a fork, the other process holds it.
+    fn is_owner(&self) -> bool {
+        !self.released && !self.client.state.is_forked()
+    }
+
+    /// Renews the lease at once for `ttl`, and returns how long the lock is certainly held then.
+    ///
+    /// # Errors
+    /// As `LockGuard::extend`.
+    pub async fn extend(&self, ttl: Duration) -> Result<Duration, Error> {
+        let (ttl, clock) = (Ttl::new(ttl)?, self.clock());
+        if self.client.state.is_forked() {
+            return Err(Error::Closed);
+        }
+        let (worker, now) = (&self.client.lease_worker, clock.now());
+        let extension = worker.with_manager(|manager| manager.extend(self.handle, ttl, now));
+        let timer = sleep_past(&*self.client.io, clock, extension.deadline());
+        Tracked::new(clock, extension.finish(&self.lease, timer)).await
+    }
+
+    /// Turns a writer into a reader. If that fails, the lock is released.
+    ///
+    /// # Errors
+    /// As `WriteGuard::downgrade`.
+    pub async fn downgrade(&mut self) -> Result<(), Error> {
+        if self.is_shared() {
+            // The lease is that of an enclosing call, which still writes.
+            return Ok(());
+        }
+        let reply = self.client.request(downgrade::op(&self.lease, self.handle.ttl()), true).await;
+        let downgraded = reply.and_then(|reply| downgrade::on_reply(&self.lease, reply));
+        // The request may have used up the response timeout, so the caller waits for no release.
+        downgraded.inspect_err(|_| self.release_in_background())
+    }
+
+    /// Gives the lease up without releasing the lock.
+    ///
+    /// # Errors
+    /// As `LockGuard::detach`.
+    pub fn detach(&mut self) -> Result<DetachedLease, Error> {
+        if self.is_shared() {
+            return Err(ConfigError::SharedLease.into());
+        }
+        if self.client.state.is_forked() {
+            return Err(Error::Closed);
+        }
+        let (worker, now) = (&self.client.lease_worker, self.clock().now());
+        let detached =
+            worker.with_manager(|manager| manager.detach(&self.lease, self.handle, now))?;
+        self.released = true;
+        Ok(detached)
+    }
+
+    /// Releases the lock, and returns the outcome.
+    ///
+    /// # Errors
+    /// As `LockGuard::release`.
+    pub async fn release(&mut self) -> Result<ReleaseOutcome, Error> {
+        let mut reply = None;
+        if self.is_owner() {
+            reply = send(&self.client, &mut self.start_release(), None).await;
+        }
+        self.finish_release(reply)
+    }
+
+    /// Releases several locks of one client with one request. Returns the results in the order of the guards.
+    pub async fn release_all(guards: Vec<&mut Self>) -> Vec<Result<ReleaseOutcome, Error>> {
+        let mut replies = Self::send_all(&guards, None).await.into_iter().flatten();
+        let finish = |guard: &mut Self| {
+            let reply = if guard.is_owner() { replies.next() } else { None };
+            guard.finish_release(reply)
+        };
+        guards.into_iter().map(finish).collect()
+    }
+
+    /// Releases the lock of a guard that is being dropped, if the thread may wait for that.
+    pub async fn release_at_drop(&mut self) {
+        if !self.is_owner() {
+            return;
+        }
+        let (streak, may_wait) = begin_drop(&self.client);
+        let mut reply = None;
+        if may_wait {
+            reply = send(&self.client, &mut self.start_release(), Some(Duration::MAX)).await;
+        }
+        self.finish_drop(reply);
+        end_drop(&self.client, streak);
+    }
+
+    /// Releases the locks of one client whose guards are being dropped, the last one first. If the thread may wait, that is one
+    /// round trip of at most `limit`, as for a single guard.
+    pub async fn release_all_at_drop(mut guards: Vec<&mut Self>, limit: Duration) {
+        guards.retain(|guard| guard.is_owner());
+        guards.reverse();
+        let Some(client) = guards.first().map(|guard| Arc::clone(&guard.client)) else { return };
+        let (streak, may_wait) = begin_drop(&client);
+        let mut replies = None;
+        if may_wait && !limit.is_zero() {
+            replies = Self::send_all(&guards, Some(limit)).await;
+        }
+        let mut replies = replies.into_iter().flatten();
+        guards.into_iter().for_each(|guard| guard.finish_drop(replies.next()));
+        end_drop(&client, streak);
+    }
+
+    /// Leaves the release to the lease worker, unless the lock is released.
+    pub fn release_in_background(&mut self) {
+        if self.is_owner() {
+            self.released = true;
+            let (lease, handle, now) = (&self.lease, self.handle, self.clock().now());
+            self.client
+                .lease_worker
+                .with_manager(|it| it.release_in_background(lease, handle, now));
+            lease.end_watch();
+        }
+    }
+
+    async fn send_all(
+        guards: &[&mut Self],
+        drop_limit: Option<Duration>,
+    ) -> Option<Vec<ReleaseReply>> {
+        let own = guards.iter().filter(|guard| guard.is_owner());
+        let mut releases = ReleaseBatch::new(own.map(|guard| guard.start_release()).collect());
+        send(&guards.first()?.client, &mut releases, drop_limit).await
+    }
+
+    fn start_release(&self) -> Release {
+        let (worker, now) = (&self.client.lease_worker, self.clock().now());
+        worker.with_manager(|manager| manager.start_release(&self.lease, self.handle, now))
+    }
+
+    /// Returns the outcome of a release. Only the owner of a lock has a `reply`.
+    fn finish_release(&mut self, reply: Option<ReleaseReply>) -> Result<ReleaseOutcome, Error> {
+        let Some(reply) = reply else {
+            return if self.is_shared() {
+                Ok(shared_outcome(self.lease.state()))
+            } else {
+                Err(Error::Closed)
+            };
+        };
+        self.released = true;
+        let (worker, now) = (&self.client.lease_worker, self.clock().now());
+        let finished = worker.with_manager(|manager| manager.finish_release(reply, now));
+        self.lease.end_watch();
+        finished.map_err(|error| {
+            let key = Some(self.lease.key().clone());
+            Error::Backend { key, operation: Operation::Release, error }
+        })
+    }
+
+    /// Ends a release that has no caller. Without a reply, the lease worker sends it.
+    fn finish_drop(&mut self, reply: Option<ReleaseReply>) {
+        match reply {
+            Some(_) => _ = self.finish_release(reply),
+            None => self.release_in_background(),
+        }
+    }
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        self.release_in_background();
+    }
+}
+
+/// Returns the row of drops that this one belongs to, and whether the thread may wait for the server. It must not if it runs
+/// tasks, or has waited for many drops in a row.
+fn begin_drop(client: &ClientCore) -> (DropStreak, bool) {
+    let mut streak = DROPPED.get();
+    let may_wait = client.io.may_block() && streak.begin(client.state.clock.now());
+    (streak, may_wait)
+}
+
+fn end_drop(client: &ClientCore, mut streak: DropStreak) {
+    streak.end(client.state.clock.now());
+    DROPPED.set(streak);
+}
+
+/// Runs a release. That of a drop has a limit, and ends with `None` if it would have to connect.
+async fn send<M: StateMachine<Channel = ()>>(
+    client: &ClientCore,
+    release: &mut M,
+    drop_limit: Option<Duration>,
+) -> Option<M::Output> {
+    let (clock, backend, role) = (&client.state.clock, &*client.backend, ConnectionRole::Commands);
+    Tracked::new(clock, async {
+        let mut event = None;
+        loop {
+            let (id, op, timeout) = match release.advance(event.take(), clock.now()) {
+                Step::Done(output) => return Some(output),
+                Step::Send { id, op, timeout, .. } => (id, op, timeout),
+                Step::Wait(_) => unreachable!("a release waits for replies only"),
+            };
+            let reply = match drop_limit {
+                Some(limit) => {
+                    backend.open_connection(role)?.execute(&op, timeout.min(limit)).await
+                }
+                None => backend::execute(backend, role, &op, timeout).await,
+            };
+            event = Some(Event::Reply(id, reply));
+        }
+    })
+    .await
+}

@@ -1,0 +1,50 @@
+//! The resumption of a detached lease.
+
+use std::sync::Arc;
+
+use super::{client::ClientCore, guard::Guard};
+use crate::{Error, Operation, lease::detached::DetachedLease, proto::Resumption};
+
+/// Makes a guard of a detached lease.
+///
+/// # Errors
+/// As `Client::resume`.
+pub async fn resume(client: &Arc<ClientCore>, lease: DetachedLease) -> Result<Guard, Error> {
+    if client.state.is_closed() {
+        return Err(Error::Closed);
+    }
+    client.lease_worker.ensure_running().map_err(|error| {
+        let key = Some(lease.key().clone());
+        Error::Backend { key, operation: Operation::Resume, error }
+    })?;
+    let token = client.state.next_token(None);
+    let resumption = Resumption::new(
+        lease,
+        token,
+        client.state.clock.now(),
+        client.state.clock.unix_micros() / 1_000,
+    );
+    let mut call = ResumeCall { client, resumption, is_granted: false };
+    let op = call.resumption.op(client.state.timeouts.response);
+    let reply = client.request(op, true).await?;
+    let grant = call.resumption.grant(reply, client.state.clock.now())?;
+    call.is_granted = true;
+    Guard::register(client, &call.resumption.options(), grant, None)
+}
+
+/// A resumption under way. Dropped before the grant, it has the token released that it may have left on the server.
+struct ResumeCall<'a> {
+    client: &'a ClientCore,
+    resumption: Resumption,
+    is_granted: bool,
+}
+
+impl Drop for ResumeCall<'_> {
+    fn drop(&mut self) {
+        if !self.is_granted {
+            let now = self.client.state.clock.now();
+            let orphan = self.resumption.orphan(now);
+            self.client.lease_worker.with_manager(|manager| manager.release_orphan(orphan, now));
+        }
+    }
+}

@@ -1,3 +1,0 @@
-//! The backends of the core.
-
-pub(crate) use tairlock_core::driver::{backend::*, memory};
