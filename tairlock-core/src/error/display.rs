@@ -80,6 +80,9 @@ impl fmt::Display for LossRemedy {
             LossReason::Expired => f.write_str("; renew it (`renew`), or set a longer `ttl`"),
             LossReason::Unreachable => f.write_str("; set a `ttl` that outlasts an outage"),
             LossReason::MaxHold => f.write_str("; finish sooner, or raise `max_hold`"),
+            LossReason::LoginRejected => {
+                f.write_str("; provide passwords that change by `credentials`")
+            }
             LossReason::HeldByOther | LossReason::KeyMissing => Ok(()),
         }
     }

@@ -38,7 +38,7 @@ use state::{LeaseState, LossReason};
 
 use self::usage::Usage;
 use crate::{
-    BackendError, Key, Token, Ttl,
+    BackendError, BackendErrorKind, Key, Token, Ttl,
     sync::{Mutex, MutexGuard, lock_ignoring_poison},
     time::{Activity, Clock, Timestamp},
 };
@@ -72,6 +72,8 @@ struct LeaseInner {
     max_hold_at: Timestamp,
     /// Whether a renewal is in flight: if the lease ends now, the server is the reason.
     is_renewing: bool,
+    /// Whether the last renewal that was not confirmed failed at the login.
+    is_login_rejected: bool,
     /// The longest TTL of a renewal that was sent. The server may have executed it, although no reply said so.
     renewal_ttl: Option<Ttl>,
     /// The waker of the holder's task, which watches the lease without a listener.
@@ -100,6 +102,7 @@ impl Lease {
             valid_until,
             max_hold_at,
             is_renewing,
+            is_login_rejected: false,
             renewal_ttl,
             waker,
             is_observed,
@@ -255,6 +258,9 @@ impl Lease {
                 LossReason::MaxHold
             }
             LeaseState::Held if now >= this.valid_until && !this.is_renewing => LossReason::Expired,
+            LeaseState::Uncertain if now >= this.valid_until && this.is_login_rejected => {
+                LossReason::LoginRejected
+            }
             LeaseState::Held | LeaseState::Uncertain if now >= this.valid_until => {
                 LossReason::Unreachable
             }
@@ -309,6 +315,8 @@ impl Lease {
             this.state = LeaseState::Uncertain;
         }
         this.is_renewing = false;
+        this.is_login_rejected =
+            error.as_ref().is_some_and(|error| error.kind() == BackendErrorKind::Auth);
         if this.is_observed {
             let event =
                 if was_held { LeaseEvent::Uncertain(error) } else { LeaseEvent::Unconfirmed };

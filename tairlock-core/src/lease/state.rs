@@ -16,6 +16,8 @@ pub enum LossReason {
     Unreachable,
     /// The longest hold (`max_hold`) has passed.
     MaxHold,
+    /// The lease ended while the server rejected the login of its renewals, for example after a change of the password.
+    LoginRejected,
 }
 
 impl fmt::Display for LossReason {
@@ -26,6 +28,7 @@ impl fmt::Display for LossReason {
             Self::KeyMissing => "the key is gone from the server (deleted or evicted)",
             Self::Unreachable => "no server confirmed a renewal in time",
             Self::MaxHold => "it was held for as long as `max_hold` allows",
+            Self::LoginRejected => "the server rejected the login for its renewals",
         })
     }
 }

@@ -58,6 +58,20 @@ fn uncertain_lease_is_held_again_or_unreachable() {
 }
 
 #[test]
+fn last_failed_renewal_names_the_reason() {
+    use BackendErrorKind::{Auth, Timeout};
+    for (kinds, reason) in
+        [([Timeout, Auth], LossReason::LoginRejected), ([Auth, Timeout], LossReason::Unreachable)]
+    {
+        let lease = lease(at(100));
+        for kind in kinds {
+            lease.mark_uncertain(Some(BackendError::new(kind, "")), &mut Notices::default());
+        }
+        assert_eq!(lease.state_at(at(100)), LeaseState::Lost(reason));
+    }
+}
+
+#[test]
 fn released_lease_is_not_lost() {
     let lease = lease(at(100));
     lease.mark_released(&mut Notices::default());

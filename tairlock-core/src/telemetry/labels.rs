@@ -68,6 +68,7 @@ pub(super) const fn loss(reason: LossReason) -> &'static str {
         LossReason::KeyMissing => "vanished",
         LossReason::Unreachable => "unreachable",
         LossReason::MaxHold => "max_hold",
+        LossReason::LoginRejected => "login_rejected",
     }
 }
 

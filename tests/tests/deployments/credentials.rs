@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf, time::Duration};
 
-use tairlock::{BackendErrorKind, Error};
+use tairlock::{BackendErrorKind, Error, LossReason};
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     deployment::Sentinels,
@@ -26,6 +26,7 @@ for_either_driver!(
     ended_login_fails_no_call,
     failed_callback_costs_no_lease,
     errors_name_the_callback_and_show_no_password,
+    rejected_login_is_the_reason_of_the_loss,
 );
 
 fn with_user() -> Builder {
@@ -209,4 +210,20 @@ fn errors_name_the_callback_and_show_no_password(driver: &dyn Driver) {
     check("rejected the user name or the password that the callback returned");
     fs::remove_file(file.path()).expect("the file");
     check("the callback `credentials` failed: No such file");
+}
+
+fn rejected_login_is_the_reason_of_the_loss(driver: &dyn Driver) {
+    let (servers, file) =
+        ([(); 3].map(|()| with_user().start().expect("a server")), PasswordFile::new());
+    let one = Endpoint::Url(url(&servers[0]));
+    let quorum = Endpoint::Quorum(servers.iter().map(url).collect());
+    let held = [("one", one), ("quorum", quorum)].map(|(key, at)| {
+        let client = file.client(driver, at).expect("a client");
+        (key, take(&*client, &LockOptions::new(key).ttl(scaled_ms(3_000)).wait(10_000)), client)
+    });
+    change_user(&servers, "resetpass");
+    cut(&servers);
+    for (key, guard, _) in &held {
+        assert_eq!(guard.lease().wait_lost(HANG_TIMEOUT), Some(LossReason::LoginRejected), "{key}");
+    }
 }
