@@ -91,12 +91,12 @@ fn hash_tags() -> Vec<u32> {
     let mut tags = vec![NONE; usize::from(SLOTS)];
     let mut left = tags.len();
     // The state for a number continues that for the number without its last digit. Only `get` makes a checksum of it.
-    let mut checksums: Vec<u16> = Vec::new();
+    let mut states: Vec<u16> = Vec::new();
     for number in 0..NONE {
-        let start = if number < 10 { 0 } else { checksums[number as usize / 10] };
-        let checksum = crc16::XMODEM::update(start, &[b'0' + (number % 10) as u8]);
-        checksums.push(checksum);
-        let tag = &mut tags[usize::from(crc16::XMODEM::get(checksum) % SLOTS)];
+        let start = if number < 10 { 0 } else { states[number as usize / 10] };
+        let state = crc16::XMODEM::update(start, &[b'0' + (number % 10) as u8]);
+        states.push(state);
+        let tag = &mut tags[usize::from(crc16::XMODEM::get(state) % SLOTS)];
         if *tag == NONE {
             *tag = number;
             left -= 1;

@@ -263,7 +263,8 @@ impl KeyQueue {
         let is_held = |first: &Caller| matches!(first.role, Role::Holder(_));
         match &self.error {
             Some(error) if has_outcome => LineOutcome::Failed(error.clone()),
-            _ if has_outcome || self.first_in_line().is_some_and(is_held) => LineOutcome::Busy,
+            None if has_outcome || self.first_in_line().is_some_and(is_held) => LineOutcome::Busy,
+            // An error from before the caller came may be long over, or not.
             _ => LineOutcome::Silent,
         }
     }

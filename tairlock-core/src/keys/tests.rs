@@ -127,7 +127,7 @@ fn outcome_is_that_of_the_last_request() {
     assert!(a.take_grant(&token("t"), false, at(0)));
     assert!(matches!(outcome(&newcomer()), LineOutcome::Busy), "the lock is held");
     b.record_error(&BackendError::new(BackendErrorKind::Unreachable, "gone"));
-    assert!(matches!(outcome(&newcomer()), LineOutcome::Busy), "the error came before the caller");
+    assert!(matches!(outcome(&newcomer()), LineOutcome::Silent), "the error may be over");
 }
 
 #[test]

@@ -13,7 +13,7 @@ fn bytes(text: &str) -> Arc<[u8]> {
 
 #[test]
 fn expiry_ranges_from_1_ms_to_100_years() {
-    let (ms, century) = (Duration::from_millis(1), Duration::from_secs(3_153_600_000));
+    let (ms, century) = (Duration::from_millis(1), Duration::from_secs(3_155_760_000));
     for (given, whole) in [(ms, ms), (ms * 3 / 2, ms), (century, century)] {
         assert_eq!(Expiry::from(given).checked(), Ok(Expiry::After(whole)));
     }

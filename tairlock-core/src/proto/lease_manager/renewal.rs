@@ -44,7 +44,8 @@ impl<R: Clone> LeaseManager<R> {
             // may have a renewal that its replicas lack, and would exclude other clients without a holder.
             LeaseState::Lost(reason)
                 if reason == LossReason::MaxHold
-                    || (reason == LossReason::Unreachable && managed.confirm.is_some()) =>
+                    || (matches!(reason, LossReason::Unreachable | LossReason::LoginRejected)
+                        && managed.confirm.is_some()) =>
             {
                 if let Some(managed) = self.remove(id) {
                     let ManagedLease { lease, ttl, plan, .. } = managed;
