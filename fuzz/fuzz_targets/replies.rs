@@ -7,16 +7,25 @@ use arbitrary::{Arbitrary, Result, Unstructured};
 use tairlock_core::{
     BackendError, Confirm, Expiry, FenceRetention, Holder, Key, Operation, Permits, Token, Ttl,
     dialect::{self, Capabilities, Detection, Exchange, OpKind, Reply},
-    op::{Claim, Op, PubSubChannel, QueueEntry, Renewal},
+    op::{Claim, EnterMode, Op, PubSubChannel, QueueEntry, Renewal},
     proto::{Address, Redirect, Topology},
-    value::{FencedAction, FencedValue, InitialVersion, NewValue, ValueAction, ValueOp, WriteId},
+    value::{
+        FencedAction, FencedValue, InitialVersion, NewValue, Transaction, ValueAction, ValueOp,
+        WriteId,
+    },
 };
 
-const WORDS: [&str; 12] = [
+const WORDS: [&str; 18] = [
     "t",
     "granted",
     "ours",
     "queued",
+    "gone",
+    "busy",
+    "resized",
+    "found",
+    "held",
+    "done",
     "kind",
     "rw 1",
     "semaphore 8",
@@ -55,16 +64,19 @@ fn operation(key: Key, input: &mut Unstructured<'_>) -> Result<Op> {
     let new = NewValue { value: [b'1'].into(), write_id: WriteId(1), expiry };
     let (first, channel) = (InitialVersion::Clock, PubSubChannel::generate());
     let value = |key, action| Op::Value(ValueOp { key, action });
-    Ok(match input.int_in_range(0..=21)? {
+    Ok(match input.int_in_range(0..=26)? {
         0 => Op::Acquire { key, token, ttl },
         1 => Op::AcquireFenced { key, token, ttl, retention: FenceRetention::DEFAULT },
         2 => Op::Enter(QueueEntry {
             key,
             token,
             ttl,
-            fenced: Some(FenceRetention::DEFAULT),
-            channel,
-            is_refresh: false,
+            fenced: bool::arbitrary(input)?.then_some(FenceRetention::DEFAULT),
+            adopts_permits: input.arbitrary()?,
+            mode: *input.choose(&[EnterMode::Try, EnterMode::Join(None), EnterMode::Refresh])?,
+            channel: bool::arbitrary(input)?.then_some(channel),
+            offer: ttl,
+            lifetime: Duration::from_secs(1),
         }),
         3 => Op::Leave { key, token, retain: bool::arbitrary(input)?.then_some(ttl) },
         4 => Op::RenewBatch(vec![Renewal { key, token, ttl, lease: None }; 2]),
@@ -84,6 +96,11 @@ fn operation(key: Key, input: &mut Unstructured<'_>) -> Result<Op> {
         18 => value(key, ValueAction::Create { new, first }),
         19 => value(key, ValueAction::Overwrite { new, first }),
         20 => Op::Claim(key, Claim { notice: Ttl::MIN, length: Ttl::MIN }),
+        21 => Op::ListWaiters(key),
+        22 => Op::InspectLeader(key),
+        23 => Op::InspectBatch(vec![key]),
+        24 => Op::Retain(Renewal { key, token, ttl, lease: None }),
+        25 => Op::Transaction(Transaction::read([key].into_iter(), None)),
         _ => value(key, ValueAction::Remove { expected: 1, base: None }),
     })
 }
@@ -94,7 +111,8 @@ fn exchange(key: Key, input: &mut Unstructured<'_>) -> Result<()> {
         _ = capabilities.force(kind, kind.encodings()[rank % kind.encodings().len()].name());
     }
     let mut exchange = Exchange::new(&operation(key.clone(), input)?, &capabilities);
-    for _ in 0..8 {
+    // A release has eight rounds, and so has the offer that follows it.
+    for _ in 0..16 {
         if let Some(response) = exchange.on_replies(replies(exchange.next_batch().len(), input)?) {
             let holder = Holder::from_reply(key, Operation::Inspect, response, |_| false);
             _ = holder.map(|holder| holder.map(|holder| holder.since())).map_err(|e| e.to_string());
