@@ -286,13 +286,16 @@ impl KeyQueue {
     }
 
     /// Returns the rank of a waiter. Those whose futures are not polled do not count.
-    pub(super) fn rank(&self, number: u64, now: Timestamp) -> Rank {
+    ///
+    /// They are judged `as_of` the time at which this waiter was due or asked. By the present time, an executor that lags would
+    /// make all of them overdue, each would ask as the first, and their requests would keep up the lag.
+    pub(super) fn rank(&self, number: u64, as_of: Timestamp) -> Rank {
         let Some(arrival) = self.callers.get(&number).and_then(|caller| caller.arrival) else {
             return Rank::First;
         };
         let ahead = self.for_permits.range(..(arrival, number));
         let ahead = ahead.filter_map(|(_, number)| self.callers.get(number));
-        match ahead.filter(|caller| now < caller.due + GRACE).take(ACTIVE_WAITERS).count() {
+        match ahead.filter(|caller| as_of < caller.due + GRACE).take(ACTIVE_WAITERS).count() {
             0 => Rank::First,
             ACTIVE_WAITERS => Rank::Resting,
             _ => Rank::Active,

@@ -139,7 +139,7 @@ fn time_of_arrival_ends_with_the_last_caller_in_the_line() {
         other => panic!("{other:?}"),
     };
     let [first, second] = line(&keys);
-    first.record_queued(77, at(0));
+    first.record_queued(77, at(0), at(0));
     drop(first);
     assert_eq!(arrival_of(&second), Some(77));
     drop(second);
@@ -153,7 +153,7 @@ fn resting_waiter_for_permits_is_woken_when_an_active_one_gives_up() {
     let options = LockOptions::new(key()).with_permits(Permits::READ);
     let mut tickets: Vec<_> = (0..11).map(|_| Ticket::new(&keys, &options)).collect();
     for ticket in &tickets {
-        let rests = ticket.record_queued(77, at(0)) == Rank::Resting;
+        let rests = ticket.record_queued(77, at(0), at(0)) == Rank::Resting;
         let (due, rests_from) = (at(1_000), if rests { at(1_250) } else { Timestamp::NEVER });
         let step = NextStep { due, is_in_flight: false, watches: false, rests_from, stake: None };
         assert!(ticket.record_step(&token("t"), &step));

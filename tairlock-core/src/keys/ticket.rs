@@ -214,19 +214,19 @@ impl Ticket {
         })
     }
 
-    /// Records that the caller waits in the server's queue since `arrival`, and returns its rank.
-    pub(crate) fn record_queued(&self, arrival: u64, now: Timestamp) -> Rank {
+    /// Records that the caller waits in the server's queue since `arrival`, and returns its rank as of `sent`.
+    pub(crate) fn record_queued(&self, arrival: u64, sent: Timestamp, now: Timestamp) -> Rank {
         self.change(|table, number, _| {
             table.histories.entry(&self.key).record_busy(now);
             let queue = self.queue(table);
             queue.record_outcome(None);
             queue.record_arrival(number, arrival);
-            queue.rank(number, now)
+            queue.rank(number, sent)
         })
     }
 
-    pub(crate) fn rank(&self, now: Timestamp) -> Rank {
-        self.change(|table, number, _| self.queue(table).rank(number, now))
+    pub(crate) fn rank(&self, as_of: Timestamp) -> Rank {
+        self.change(|table, number, _| self.queue(table).rank(number, as_of))
     }
 
     pub(crate) fn history(&self) -> KeyHistory {

@@ -488,7 +488,7 @@ impl Acquire {
         (self.error, self.has_waited) = (None, true);
         let arrival =
             self.wait.queue().map_or(server_time, |it| it.on_queued(server_time, sent, now));
-        let rank = self.ticket.record_queued(arrival, now);
+        let rank = self.ticket.record_queued(arrival, sent, now);
         self.wait.on_queued((position, rank), holder_ttl, sent, now);
         if now < self.limits.deadline() {
             self.state = State::Waiting;
@@ -632,7 +632,7 @@ impl StateMachine for Acquire {
             self.close();
         }
         if matches!(self.state, State::Waiting) && !news.is_hinted && !news.has_changed {
-            self.wait.rest_on(|| self.ticket.rank(now), now);
+            self.wait.rest_on(|due| self.ticket.rank(due), now);
         }
         // News during an attempt may be later than its reply, so they cause another one.
         if news.has_changed {

@@ -216,9 +216,9 @@ impl Wait {
     }
 
     /// Lets a resting waiter whose timer is due go on resting, unless its `rank` has changed.
-    pub(super) fn rest_on(&mut self, rank: impl FnOnce() -> Rank, now: Timestamp) {
+    pub(super) fn rest_on(&mut self, rank: impl FnOnce(Timestamp) -> Rank, now: Timestamp) {
         let is_resting = matches!(&self.way, Way::Queue(waiter) if waiter.is_resting());
-        if is_resting && self.due <= now && rank() == Rank::Resting {
+        if is_resting && self.due <= now && rank(self.due) == Rank::Resting {
             self.due = now + REFRESH_INTERVAL;
         }
     }

@@ -441,8 +441,9 @@ fn claim_of_a_confirmed_lock_waits_for_replicas() {
     assert!(matches!(step, Step::Done(AcquireOutcome::NotReplicated { .. })), "{step:?}");
 }
 
-/// Returns the commands that `count` readers of one client send in ten seconds behind a writer.
-fn commands_of_idle_readers(count: usize, hints: Option<PubSubChannel>) -> usize {
+/// Returns the commands that `count` readers of one client send in ten seconds behind a writer. Each poll takes their
+/// executor `cost`.
+fn commands_of_idle_readers(count: usize, hints: Option<PubSubChannel>, cost: Duration) -> usize {
     let (keys, mut store) = (client(hints), Store::new());
     store.subscribe(channel());
     let writer = token("writer").with_permits(Some(Permits::WRITE));
@@ -450,18 +451,18 @@ fn commands_of_idle_readers(count: usize, hints: Option<PubSubChannel>) -> usize
         .apply(&Op::Acquire { key: key(), token: writer, ttl: Ttl::ceil(ms(HOUR)) }, at(0))
         .unwrap();
     let options = request(30_000, 60_000).with_permits(Permits::READ);
-    let reader = |number: usize| (at(0), caller(&keys, &options, &number.to_string(), at(0)));
+    let reader = |number: usize| caller(&keys, &options, &number.to_string(), at(0));
     let mut readers: Vec<_> = (0..count).map(reader).collect();
+    let mut timers: std::collections::BTreeSet<_> =
+        (0..count).map(|number| (at(0), number)).collect();
     let (mut now, mut commands) = (at(0), 0);
-    while now < at(12_000) {
-        for (due, reader) in readers.iter_mut().filter(|(due, _)| *due <= now) {
-            let until = run(reader, now, |op| {
-                commands += usize::from(now >= at(2_000));
-                store.apply(op, now)
-            });
-            *due = until.unwrap_err();
-        }
-        now = readers.iter().map(|(due, _)| *due).min().unwrap();
+    while let Some((due, number)) = timers.pop_first().filter(|_| now < at(15_000)) {
+        now = now.max(due) + cost;
+        let until = run(&mut readers[number], now, |op| {
+            commands += usize::from(now >= at(5_000));
+            store.apply(op, now)
+        });
+        timers.insert((until.unwrap_err(), number));
     }
     commands
 }
@@ -469,8 +470,10 @@ fn commands_of_idle_readers(count: usize, hints: Option<PubSubChannel>) -> usize
 #[test]
 fn idle_waiters_for_permits_cost_the_same_however_many_they_are() {
     for hints in [Some(channel()), None] {
-        let [few, many] = [10, 1_000].map(|count| commands_of_idle_readers(count, hints.clone()));
+        let commands = |count, cost| commands_of_idle_readers(count, hints.clone(), ms(cost));
+        let (few, many, lagging) = (commands(10, 0), commands(1_000, 0), commands(1_000, 2));
         assert!(few == many && (10..=200).contains(&many), "{few} and {many} in 10 s");
+        assert!(lagging <= 200, "{lagging} in 10 s on an executor that lags");
     }
 }
 
