@@ -33,11 +33,8 @@ option_table! {
     "crate"   krate:   Crate,   "crate = my_crate::tairlock",    ["crate_path", "path"];
 }
 
-const KEEP: DurationRange = DurationRange {
-    option: "keep",
-    millis: 1..=36_525 * 86_400_000,
-    range: "1 ms to 100 years",
-};
+const KEEP: DurationRange =
+    DurationRange { option: "keep", millis: 1..=36_525 * 86_400_000, range: "1 ms to 100 years" };
 
 /// `keep`: a setter.
 pub(crate) struct Keep(Time);

@@ -186,6 +186,8 @@ impl AcquireCall {
 pub(super) enum LastReply {
     Nothing,
     Busy,
+    /// For the callers behind: the lock was busy for one that may have left a key of its own.
+    BusyOrOwn,
     Grant,
     Unconfirmed,
     Fault,

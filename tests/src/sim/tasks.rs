@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tairlock::{BackendError, ReleaseOutcome};
+use tairlock::{BackendError, BackendErrorKind, ReleaseOutcome};
 use tairlock_core::{
     FenceRetention,
     op::{Op, Response, response_timeout},
@@ -206,10 +206,14 @@ impl Simulation {
         let now = client.clock.at(self.now);
         let State::Acquiring(attempt) = &mut client.tasks[task].state else { return };
         attempt.has_lost_reply |= reply.as_ref().is_err_and(BackendError::is_ambiguous);
-        attempt.may_block_itself |= attempt.is_leaving && attempt.has_lost_reply;
+        let kind = reply.as_ref().err().map(BackendError::kind);
+        let is_refused = attempt.is_entering && kind == Some(BackendErrorKind::Permission);
+        attempt.may_block_itself |= (attempt.is_leaving || is_refused) && attempt.has_lost_reply;
         if let Some(news) = attempt.news(&reply) {
             attempt.last = news;
             if news != LastReply::Unconfirmed {
+                let is_doubtful = news == LastReply::Busy && attempt.may_block_itself;
+                let news = if is_doubtful { LastReply::BusyOrOwn } else { news };
                 client.last_replies.insert(attempt.request.key.clone(), news);
             }
         }
@@ -284,7 +288,8 @@ impl Simulation {
                 is_held && waits
             }
             AcquireOutcome::Failed(_) => {
-                matches!(last, LastReply::Fault | LastReply::Grant) || attempt.may_block_itself
+                matches!(last, LastReply::Fault | LastReply::Grant | LastReply::BusyOrOwn)
+                    || attempt.may_block_itself
             }
             AcquireOutcome::NotReplicated { .. } => last == LastReply::Unconfirmed,
             // All locks of a run are of one kind.

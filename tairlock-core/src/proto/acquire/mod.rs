@@ -507,7 +507,7 @@ impl Acquire {
             self.ticket.refuse_queues(now + REFUSED_PAUSE);
             self.has_queues = false;
         }
-        let may_hold_lock = self.tokens.ambiguous_since().is_some();
+        let may_hold_lock = self.error.is_some() && self.tokens.ambiguous_since().is_some();
         // A script may be refused a command after it has stored the entry. A release would offer the lock to this token, and a
         // plain attempt would take that offer for a whole lease.
         if is_refusal(&error) {

@@ -31,6 +31,19 @@ fn offer_to_an_unpolled_waiter_lapses() {
     assert_eq!((of.holder(at(349)), of.holder(at(350))), (Some(token("me")), None));
 }
 
+/// The future stopped while it connected.
+#[test]
+fn request_that_is_sent_after_its_token_was_released_is_undone() {
+    let (keys, mut store) = (client(Some(channel())), Store::new());
+    let mut machine = caller(&keys, &request(HOUR, 60_000), "me", at(0));
+    let Step::Send { id, op, .. } = machine.poll(at(0)) else { panic!("an attempt") };
+    assert_eq!(work(&keys, &mut store, at(0), at(5_000)), Some(at(1_250)));
+    machine.handle(Event::Reply(id, store.apply(&op, at(5_000))), at(5_000));
+    assert_eq!(work(&keys, &mut store, at(5_000), at(5_000)), Some(at(5_000)));
+    let granted = facts(run(&mut machine, at(5_000), |op| store.apply(op, at(5_000))));
+    assert_ne!(granted.token, token("me"));
+}
+
 #[test]
 fn grant_that_nobody_takes_is_released_and_grants_nothing_later() {
     let (keys, mut store) = (client(Some(channel())), Store::new());
