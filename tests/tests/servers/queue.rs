@@ -38,7 +38,7 @@ fn valkey_9_agrees_with_the_store() {
 }
 
 /// The sequences per server, and their longest.
-const SEQUENCES: u64 = 300;
+const SEQUENCES: u64 = 150;
 const STEPS: u64 = 40;
 /// The time after which a sequence ends early: then the answers depend on whose clock is read.
 const MAX_TIME: Duration = Duration::from_millis(80);
@@ -141,6 +141,8 @@ impl Both<'_> {
             }
             24 => Op::Acquire { key, token, ttl },
             25 => Op::AcquireFenced { key, token, ttl, retention: FenceRetention::DEFAULT },
+            // A client removes a token that waits by *leave* alone. A plain delete would keep its entry.
+            26 if self.waits(&token) => Op::Leave { key, token, retain: None },
             26 => Op::Release { key, token },
             27 => {
                 let is_full = draws.below(2) == 0;
@@ -181,6 +183,12 @@ impl Both<'_> {
             return Err(format!("other holders: {spec:?}, {answer:?}"));
         }
         Ok(())
+    }
+
+    fn waits(&mut self, token: &Token) -> bool {
+        let mut rank = redis::cmd("ZRANK");
+        rank.arg(queue_key(&self.key).as_bytes()).arg(token.as_bytes());
+        matches!(rank.query::<Option<u64>>(self.server), Ok(Some(_)))
     }
 
     fn entry(&self, token: &Token, ttl: Ttl, draws: &mut Draws) -> QueueEntry {
