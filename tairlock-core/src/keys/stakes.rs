@@ -28,33 +28,23 @@ struct Stake {
     is_withdrawn: bool,
 }
 
+/// The stakes by the numbers of their callers.
 #[derive(Debug, Default)]
-pub(super) struct Stakes {
-    by_caller: HashMap<u64, Stake>,
-    /// Withdrawn tokens that must be released once more.
-    again: Vec<Withdrawn>,
-}
+pub(super) struct Stakes(HashMap<u64, Stake>);
 
 impl Stakes {
-    /// Returns whether `token` was taken from the caller, which must never use it again.
-    ///
-    /// If a request was under way, the token is released once more. Otherwise: the future stops while it connects, the token is
-    /// released, the future goes on and sends its request, and the caller waits behind its own key for a TTL.
-    pub(super) fn learn_of_withdrawal(&mut self, caller: u64, token: &Token) -> bool {
-        let is_it = |stake: &&Stake| stake.is_withdrawn && stake.token.token == *token;
-        let Some(stake) = self.by_caller.get(&caller).filter(is_it) else { return false };
-        if stake.token.is_in_flight {
-            self.again.push(stake.token.clone());
-        }
-        true
+    /// Returns whether `token` was taken from the caller, and then forgets it. The caller must never ask with it again.
+    pub(super) fn take_withdrawal(&mut self, caller: u64, token: &Token) -> bool {
+        let is_it = |stake: &Stake| stake.is_withdrawn && stake.token.token == *token;
+        self.0.get(&caller).is_some_and(is_it) && self.0.remove(&caller).is_some()
     }
 
     pub(super) fn set(&mut self, caller: u64, token: Withdrawn, deadline: Timestamp) {
-        self.by_caller.insert(caller, Stake { token, deadline, lease: None, is_withdrawn: false });
+        self.0.insert(caller, Stake { token, deadline, lease: None, is_withdrawn: false });
     }
 
     pub(super) fn remove(&mut self, caller: u64) {
-        self.by_caller.remove(&caller);
+        self.0.remove(&caller);
     }
 
     /// Leaves `lease` to a caller that stands behind its holder, and so has no token on the server.
@@ -68,28 +58,28 @@ impl Stakes {
         let (token, ttl) = (lease.token.clone(), lease.terms.ttl);
         let token = Withdrawn { key, token, ttl, is_in_flight: false };
         let parked = Stake { token, deadline, lease: Some(lease), is_withdrawn: false };
-        let earlier = self.by_caller.insert(caller, parked);
+        let earlier = self.0.insert(caller, parked);
         debug_assert!(earlier.is_none_or(|stake| stake.is_withdrawn), "a stake would be forgotten");
     }
 
     pub(super) fn take_lease(&mut self, caller: u64) -> Option<LeaseTransfer> {
-        self.by_caller.remove(&caller)?.lease
+        self.0.remove(&caller)?.lease
     }
 
     pub(super) fn has_lease(&self, token: &Token) -> bool {
-        self.by_caller.values().any(|stake| stake.lease.is_some() && stake.token.token == *token)
+        self.0.values().any(|stake| stake.lease.is_some() && stake.token.token == *token)
     }
 
     pub(super) fn withdraw_lease(&mut self, token: &Token) -> bool {
-        let count = self.by_caller.len();
-        self.by_caller.retain(|_, stake| stake.lease.is_none() || stake.token.token != *token);
-        self.by_caller.len() < count
+        let count = self.0.len();
+        self.0.retain(|_, stake| stake.lease.is_none() || stake.token.token != *token);
+        self.0.len() < count
     }
 
     /// Withdraws the tokens whose deadlines are not after `until`. Returns them, and the first deadline of the others.
     pub(super) fn withdraw_overdue(&mut self, until: Timestamp) -> (Vec<Withdrawn>, Timestamp) {
         let (mut withdrawn, mut next) = (Vec::new(), Timestamp::NEVER);
-        for (caller, stake) in self.by_caller.iter_mut().filter(|(_, stake)| !stake.is_withdrawn) {
+        for (caller, stake) in self.0.iter_mut().filter(|(_, stake)| !stake.is_withdrawn) {
             if stake.deadline > until {
                 next = next.min(stake.deadline);
                 continue;
@@ -99,6 +89,6 @@ impl Stakes {
         }
         // In a fixed order, because a run must replay.
         withdrawn.sort_unstable_by_key(|(caller, _)| *caller);
-        (self.again.drain(..).chain(withdrawn.into_iter().map(|(_, token)| token)).collect(), next)
+        (withdrawn.into_iter().map(|(_, token)| token).collect(), next)
     }
 }

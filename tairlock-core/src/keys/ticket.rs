@@ -125,15 +125,6 @@ impl Ticket {
         }
     }
 
-    /// Returns whether `token` was withdrawn. Then the lease manager must be woken: it may have to release the token again.
-    fn is_withdrawn(&self, table: &mut Table, token: &Token) -> bool {
-        let is_withdrawn = table.stakes.learn_of_withdrawal(self.signal.number(), token);
-        if is_withdrawn {
-            self.keys.expect_withdrawal(Timestamp::default());
-        }
-        is_withdrawn
-    }
-
     /// Returns whose turn it is. A caller that stays behind takes over a lease on the terms `wants`.
     pub(crate) fn turn(&self, wants: Option<LeaseTerms>, now: Timestamp) -> Turn {
         self.change(|table, number, wakeups| {
@@ -166,8 +157,7 @@ impl Ticket {
         let NextStep { due, is_in_flight, watches, rests_from, stake } = *step;
         let mut wakes_worker = false;
         let is_recorded = self.change(|table, number, _| {
-            if self.is_withdrawn(table, token) {
-                wakes_worker = true;
+            if table.stakes.take_withdrawal(number, token) {
                 return false;
             }
             let queue = self.queue(table);
@@ -200,19 +190,15 @@ impl Ticket {
     /// have followed the grant. A caller that `has_polled` owes other clients gaps between its holds.
     #[must_use]
     pub(crate) fn take_grant(&self, token: &Token, has_polled: bool, now: Timestamp) -> bool {
-        let is_taken = self.change(|table, number, wakeups| {
-            if self.is_withdrawn(table, token) {
+        self.change(|table, number, wakeups| {
+            if table.stakes.take_withdrawal(number, token) {
                 return false;
             }
             table.stakes.remove(number);
             self.queue(table).record_grant(number, has_polled, now, wakeups);
             self.remove_unused(table);
             true
-        });
-        if !is_taken {
-            self.keys.wake_worker.notify(1);
-        }
-        is_taken
+        })
     }
 
     /// Records that the lock is held by another, or `error` if that is the reason. Returns whether the server has queues.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  New ──▶ Behind ──▶ Waiting ◀──▶ Attempting ──▶ Done
-//!   └─────────────────▶ ▲              │ a late grant, or the deadline in the queue
+//!   └─────────────────▶ ▲              │ a late grant, a withdrawn token, or the deadline in the queue
 //!                       │              ▼
 //!                  RollingBack ◀── RollbackDue
 //! ```
@@ -69,6 +69,8 @@ pub struct Acquire {
     has_waited: bool,
     /// Whether the one retry without a pause is left: a connection that died while idle is no outage.
     may_retry_at_once: bool,
+    /// Whether the rollback is that of a withdrawn token, so that another attempt follows whatever the time.
+    is_withdrawn: bool,
     requests: u64,
 }
 
@@ -127,6 +129,7 @@ impl Acquire {
             is_contended: false,
             has_waited: false,
             may_retry_at_once: true,
+            is_withdrawn: false,
             requests: 0,
         }
     }
@@ -264,11 +267,11 @@ impl Acquire {
         }
         if now < self.wait.read_at() {
             let until = self.due().min(self.wait.read_at());
-            return self.record_step(until, None, now).then_some(Step::Wait(until));
+            return self.record_step(until, None).then_some(Step::Wait(until));
         }
         // All callers share the tracking connection, which a missing reply costs. So the read has the client's whole timeout.
         let (channel, timeout) = (Channel::Tracking, self.limits.limit());
-        self.record_step(now + timeout, Some(channel), now).then(|| {
+        self.record_step(now + timeout, Some(channel)).then(|| {
             let id = self.next_id();
             self.wait.on_read_sent(id);
             Step::Send { id, channel, op: Op::QueryTtl { key: self.ticket.key().clone() }, timeout }
@@ -278,7 +281,7 @@ impl Acquire {
     fn attempt(&mut self, now: Timestamp) -> Option<AcquireStep> {
         let op = self.attempt_op(now).confirmed(self.request.terms.confirm, self.limits.timeout());
         let timeout = self.limits.attempt_timeout(&op, now);
-        self.record_step(now + timeout, Some(Channel::Command), now).then(|| {
+        self.record_step(now + timeout, Some(Channel::Command)).then(|| {
             let id = self.next_id();
             self.state = State::Attempting { id, sent: now };
             self.wait.on_attempt_sent();
@@ -317,7 +320,7 @@ impl Acquire {
             false => Op::Release { key, token },
         };
         let timeout = self.limits.timeout_of(&op, now);
-        self.record_step(now + timeout, Some(Channel::Command), now).then(|| {
+        self.record_step(now + timeout, Some(Channel::Command)).then(|| {
             let id = self.next_id();
             self.state = State::RollingBack { id };
             Step::Send { id, channel: Channel::Command, op, timeout }
@@ -325,8 +328,8 @@ impl Acquire {
     }
 
     /// Tells the client when this caller acts again, and on which channel it `sends` now. Returns `false` if it came so late that
-    /// the lease manager has released its token. Then it goes on with another one.
-    fn record_step(&mut self, due: Timestamp, sends: Option<Channel>, now: Timestamp) -> bool {
+    /// the lease manager has released its token.
+    fn record_step(&mut self, due: Timestamp, sends: Option<Channel>) -> bool {
         let token = self.tokens.current();
         let is_in_flight = sends == Some(Channel::Command);
         let stake =
@@ -336,19 +339,18 @@ impl Acquire {
         let step = NextStep { due, is_in_flight, watches, rests_from, stake };
         let is_recorded = self.ticket.record_step(token, &step);
         if !is_recorded {
-            self.tokens.record_removed();
-            self.begin_again(now);
+            self.on_withdrawn();
         }
         is_recorded
     }
 
-    /// Replaces a token that the lease manager has withdrawn. The caller keeps its place, and gets at least one more attempt.
-    fn begin_again(&mut self, now: Timestamp) {
-        self.tokens.replace();
-        self.wait.queue().into_iter().for_each(|waiter| waiter.on_new_token());
+    /// Gives up a token that the lease manager has withdrawn. The caller keeps its place, and gets at least one more attempt.
+    ///
+    /// It releases the token itself first. The manager's release may still be under way, or have come before a request that this
+    /// future sent late. The next attempt would then find the caller's own key, and report the lock as busy.
+    fn on_withdrawn(&mut self) {
         self.limits.restart();
-        self.wait.ask_at(now);
-        self.state = State::Waiting;
+        (self.state, self.is_withdrawn) = (State::RollbackDue, true);
     }
 
     fn next_id(&mut self) -> RequestId {
@@ -432,7 +434,7 @@ impl Acquire {
         let valid_until = sent + self.request.terms.ttl.validity();
         if now >= valid_until {
             // A caller that was not polled in time begins again: the server is not to blame.
-            if !self.record_step(now, None, now) {
+            if !self.record_step(now, None) {
                 return;
             }
             let text =
@@ -445,7 +447,7 @@ impl Acquire {
         let token = self.tokens.current().clone();
         let has_polled = !self.wait.may_queue(self.has_queues);
         if !self.ticket.take_grant(&token, has_polled, now) {
-            return self.begin_again(now);
+            return self.on_withdrawn();
         }
         let was_queued = self.tokens.was_queued();
         self.tokens.record_grant();
@@ -549,13 +551,15 @@ impl Acquire {
         }
     }
 
-    /// Takes the reply to the release of a grant that came too late, or of an entry whose wait is over.
+    /// Takes the reply to the release of a grant that came too late, of a withdrawn token, or of an entry whose wait is over.
     fn on_rollback_reply(&mut self, reply: &Result<Response, BackendError>, now: Timestamp) {
         let key_ends = now + self.request.terms.ttl.as_duration();
         match reply {
             Ok(Response::Released | Response::KeyMissing | Response::HeldByOther) => {
                 self.tokens.record_removed();
             }
+            Err(error) if self.is_withdrawn => self.error = Some(error.clone()),
+            Ok(_) if self.is_withdrawn => {}
             // If the release is lost, the token keeps the key for a TTL. A shorter wait could not tell that from another holder.
             Err(error) if error.is_transient() && key_ends < self.limits.deadline() => {}
             _ => return self.run_out_of_time(now),
@@ -566,7 +570,12 @@ impl Acquire {
             self.tokens.replace();
         }
         self.wait.queue().into_iter().for_each(|waiter| waiter.on_new_token());
-        self.ask_after_pause(now);
+        if std::mem::take(&mut self.is_withdrawn) {
+            self.wait.ask_at(now);
+            self.state = State::Waiting;
+        } else {
+            self.ask_after_pause(now);
+        }
     }
 
     /// Repeats an attempt that said nothing about the lock, also after the deadline.

@@ -71,7 +71,7 @@ impl Tokens {
         self.was_queued |= is_enter;
     }
 
-    /// Records that the server has removed the token, or that the lease manager will. An earlier request may still store it.
+    /// Records that the server has removed the token. An earlier request may still store it.
     pub(super) const fn record_removed(&mut self) {
         self.is_stored = false;
     }

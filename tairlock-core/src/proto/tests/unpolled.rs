@@ -39,7 +39,6 @@ fn request_that_is_sent_after_its_token_was_released_is_undone() {
     let Step::Send { id, op, .. } = machine.poll(at(0)) else { panic!("an attempt") };
     assert_eq!(work(&keys, &mut store, at(0), at(5_000)), Some(at(1_250)));
     machine.handle(Event::Reply(id, store.apply(&op, at(5_000))), at(5_000));
-    assert_eq!(work(&keys, &mut store, at(5_000), at(5_000)), Some(at(5_000)));
     let granted = facts(run(&mut machine, at(5_000), |op| store.apply(op, at(5_000))));
     assert_ne!(granted.token, token("me"));
 }
