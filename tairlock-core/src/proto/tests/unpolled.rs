@@ -81,7 +81,10 @@ fn waiter_that_comes_back_has_its_place_and_another_token() {
     assert_eq!(work(&of.keys, &mut of.store, at(0), at(1_000)), Some(at(255)));
     assert_eq!(of.apply(&Op::CountWaiters(key()), at(1_000)), Response::Waiters(0));
     assert!(of.poll(at(1_000)).is_err());
-    let [(_, Op::Enter(entry))] = &of.sent[..] else { panic!("{:?}", of.sent) };
+    let [(_, Op::Leave { token: left, .. }), (_, Op::Enter(entry))] = &of.sent[..] else {
+        panic!("{:?}", of.sent)
+    };
+    assert_eq!(*left, token("me"));
     assert!(
         entry.token != token("me") && matches!(entry.mode, crate::op::EnterMode::Join(Some(_)))
     );
