@@ -408,6 +408,8 @@ async fn thousand_callers_of_a_cold_key_compute_it_once() {
     let (runs, mut tasks) = (Arc::new(AtomicU64::new(0)), tokio::task::JoinSet::new());
     for _ in 0..4 {
         let client = tairlock::Client::builder().url(server.url()).response_timeout(HANG_TIMEOUT);
+        // The callers of the earlier clients keep the runtime busy.
+        let client = client.connect_timeout(HANG_TIMEOUT);
         let once = client.build().await.expect("a client").once("report").wait(HANG_TIMEOUT);
         for _ in 0..250 {
             let (once, runs) = (once.clone(), Arc::clone(&runs));
