@@ -1,13 +1,16 @@
 //! [`Together`]: the first attempts to acquire several locks, as one request.
 
-use std::{mem, time::Duration};
+use std::{
+    mem,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
 
 use super::Acquire;
 use crate::{
     BackendError,
     op::{Op, Response},
     proto::{Event, RequestId, StateMachine},
-    sync::{Mutex, lock_ignoring_poison},
     time::Timestamp,
 };
 
@@ -61,7 +64,7 @@ impl Together {
             if count > 1 { Response::split_batch(reply, count) } else { Vec::from([reply]) };
         let mut are_granted = Vec::with_capacity(count);
         for ((acquire, id), reply) in acquires.into_iter().zip(self.ids).zip(replies) {
-            let mut acquire = lock_ignoring_poison(acquire);
+            let mut acquire = acquire.lock().unwrap_or_else(PoisonError::into_inner);
             acquire.handle(Event::Reply(id, reply), now);
             are_granted.push(acquire.is_granted());
         }

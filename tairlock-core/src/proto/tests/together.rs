@@ -1,7 +1,8 @@
 //! Tests of several locks whose first attempts share a request.
 
+use std::sync::Mutex;
+
 use super::{server_queue::client, *};
-use crate::sync::Mutex;
 
 struct Locks {
     store: Store,
