@@ -83,6 +83,8 @@ fn play(server: &Arc<Server>, clients: usize, callers: usize, caller: Caller) {
     assert_eq!(waiters, Ok(Response::Waiters(0)), "a waiter is left on the server");
     let is_empty = server.store.lock().unwrap().is_empty(server.clock.now());
     assert!(is_empty, "a key is left");
+    // A token that was withdrawn during its request is released once more, a response timeout later.
+    server.clock.sleep(LIMIT);
     for client in clients {
         assert!(client.keys.is_empty(), "a waiter is left in its client");
         assert!(client.with_manager(|manager, _| manager.is_idle()), "a lease is left");
@@ -121,10 +123,14 @@ fn use_lock(server: &Server, client: &Client, options: &LockOptions, polling: Po
 }
 
 fn expect_service(server: &Server, client: &Client) {
+    expect_service_within(server, client, PROMPT);
+}
+
+fn expect_service_within(server: &Server, client: &Client, bound: Duration) {
     let began = server.clock.now();
     assert!(use_lock(server, client, &shared_lock(), Polling::Steady), "a waiter was not served");
     let waited = server.clock.now().since(began);
-    assert!(waited < PROMPT, "a waiter was served after {waited:?}");
+    assert!(waited < bound, "a waiter was served after {waited:?}");
 }
 
 /// Cancels a call at any step, or lets it time out while the lock changes hands.
@@ -212,8 +218,9 @@ fn offer_to_a_cancelled_waiter_is_passed_on() {
     });
 }
 
-/// Lets caller 0 hold the lock for `hold` milliseconds. Caller 2 waits for it, and is not polled at about its release.
-fn pause_at_release(server: &Server, client: &Client, number: usize, hold: u64) {
+/// Lets caller 0 hold the lock for `hold` milliseconds. Caller 2 waits for it, and is not polled at about its release. The
+/// others are served within `bound`.
+fn pause_at_release(server: &Server, client: &Client, number: usize, hold: u64, bound: Duration) {
     let from = at(1 + hold);
     match number {
         0 => {
@@ -230,7 +237,7 @@ fn pause_at_release(server: &Server, client: &Client, number: usize, hold: u64) 
         }
         _ => {
             server.clock.sleep(ms(1 + hold));
-            expect_service(server, client);
+            expect_service_within(server, client, bound);
         }
     }
 }
@@ -238,15 +245,16 @@ fn pause_at_release(server: &Server, client: &Client, number: usize, hold: u64) 
 #[test]
 fn transfer_to_an_unpolled_caller_is_withdrawn() {
     check(2, 4, &[Path::Transfer, Path::Claim], |server, client, number| {
-        pause_at_release(server, client, number, 5);
+        pause_at_release(server, client, number, 5, PROMPT);
     });
 }
 
 #[test]
 fn offer_to_an_unpolled_waiter_lapses() {
-    // The release meets the waiter's refresh, whose reply may report the grant too.
+    // The release meets the waiter's refresh, whose reply may report the grant too. That grant stays for its request's timeout,
+    // so the others wait out the pause of 900 ms. A lost wake-up would cost them a second.
     check(3, 4, &[Path::Claim, Path::Lapse], |server, client, number| {
-        pause_at_release(server, client, number, TTL / 3);
+        pause_at_release(server, client, number, TTL / 3, ms(950));
     });
 }
 
