@@ -3,7 +3,7 @@
 
 # Most tests wait for servers and for time, not for a core.
 cores=$(nproc)
-export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$((3 * cores + 1))}
+export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$((2 * cores + 1))}
 
 # A step's output, kept until the end to repeat its failures there. A script within a step leaves that to the outer one.
 step_output=$(mktemp)

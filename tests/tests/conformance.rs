@@ -22,7 +22,7 @@ const SMOL_SERVERS: [&str; 5] = [
 fn main() -> ExitCode {
     let mut arguments = Arguments::from_args();
     // Cases wait for servers and for time, not for a core.
-    arguments.test_threads.get_or_insert(10);
+    arguments.test_threads.get_or_insert(8);
     let drivers = driver::all();
     let is_full = std::env::var_os("TAIRLOCK_FULL").is_some();
     let mut trials = Vec::new();
