@@ -19,7 +19,8 @@ use crate::{HANG_TIMEOUT, for_each_driver, take};
 for_each_driver!(two_thousand_leases_renew_in_few_batches,);
 
 const LEASES: usize = 2_000;
-const TTL_MS: u64 = 6_000;
+/// Long enough for a debug build whose thread that renews also serves the other tests.
+const TTL_MS: u64 = 18_000;
 /// The time from one renewal of a lease to the next.
 const ROUND: Duration = Duration::from_millis(TTL_MS / 3);
 
