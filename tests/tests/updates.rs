@@ -120,8 +120,9 @@ fn loop_skips_reads(form: &str, proxy: &Proxy, mut add: impl FnMut(&str) -> Resu
         proxy.clear();
         expected += 1;
         assert_eq!(add("n").expect("added"), expected, "{form}");
-        // An async connection may send a PING after 50 ms without a reply.
-        let texts: Vec<_> = proxy.texts().into_iter().filter(|text| text != "PING").collect();
+        // An async connection may send a PING after 50 ms without a reply, and a frequent writer looks for claims.
+        let is_of_update = |text: &String| text != "PING" && !text.contains(":tairlock:claim:");
+        let texts: Vec<_> = proxy.texts().into_iter().filter(is_of_update).collect();
         assert!(matches!(texts.len(), 1 | 2), "{form}: {texts:?}");
         texts.len() == 1
     });

@@ -129,15 +129,21 @@ fn lease_is_renewed_by_members_in_other_regions(driver: &dyn Driver) {
 
 fn leases_rejoin_an_empty_member_together(driver: &dyn Driver) {
     let (servers, proxies, at) = three_members();
-    let (client, ttl) = (client(driver, at), scaled_ms(4_500));
+    let (client, ttl) = (client(driver, at), scaled_ms(9_000));
     let lock = |number| LockOptions::new(format!("k{number}")).ttl(ttl).wait(10_000);
     let held: Vec<_> = (0..400).map(|number| take(&*client, &lock(number))).collect();
+    let lost = || held.iter().find(|guard| !guard.lease().is_held()).map(|it| it.lease().state());
+    let await_all_keys = |server| {
+        wait_until("the member has all keys", || keys(server) == held.len() || lost().is_some());
+        assert_eq!(lost(), None);
+    };
+    // A grant needs two members only. Such a lease would rightly be lost with one of them.
+    servers.iter().for_each(await_all_keys);
     proxies.iter().for_each(|proxy| proxy.delay(ROUND_TRIPS[0]));
     for server in &servers[..2] {
         server.flush();
-        wait_until("the member has all keys again", || keys(server) == held.len());
+        await_all_keys(server);
     }
-    assert!(held.iter().all(|guard| guard.lease().is_held()));
     client.close();
 }
 
