@@ -151,6 +151,12 @@ impl Proxy {
         self.shared.lock().record.round_trips
     }
 
+    /// The sum of [`Command::script_calls`] over the recorded commands.
+    #[must_use]
+    pub fn script_calls(&self) -> usize {
+        self.commands().iter().map(Command::script_calls).sum()
+    }
+
     /// Forgets what was recorded. Faults stay.
     pub fn clear(&self) {
         let mut state = self.shared.lock();

@@ -2,7 +2,7 @@
 
 use std::{
     array,
-    sync::atomic::{AtomicU8, AtomicU32, Ordering},
+    sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering},
 };
 
 use super::{ENCODINGS, Encoding};
@@ -127,6 +127,8 @@ pub struct Capabilities {
     denied: AtomicU32,
     /// Whether `CLIENT ID` was not tried, because a proxy may close the connection at it.
     assumes_proxy: bool,
+    /// Whether one script call may have the keys of several locks, unless the server is a proxy.
+    coalesces: AtomicBool,
 }
 
 impl Default for Capabilities {
@@ -136,6 +138,7 @@ impl Default for Capabilities {
             unsupported: AtomicU32::new(0),
             denied: AtomicU32::new(0),
             assumes_proxy: false,
+            coalesces: AtomicBool::new(false),
         }
     }
 }
@@ -184,6 +187,15 @@ impl Capabilities {
             self.slot(kind).store(as_u8(index), Ordering::Relaxed);
         }
         found.is_some()
+    }
+
+    /// Sets whether releases and renewals are [coalesced](super::coalesce). They never are behind a proxy.
+    pub fn set_coalescing(&self, coalesces: bool) {
+        self.coalesces.store(coalesces, Ordering::Relaxed);
+    }
+
+    pub(super) fn coalesces(&self) -> bool {
+        self.coalesces.load(Ordering::Relaxed) && !self.is_proxy()
     }
 
     /// Returns whether the server is known to support no encoding of `kind`.

@@ -1,13 +1,12 @@
 //! [`Exchange`]: one operation on one connection, through as many round trips as its encodings need.
 
 use super::{
-    Batch, Capabilities, Command, Decoded, Encoding, OpArgs, OpKind, OpParams, Reply, asking,
-    hints, inspect, permits, waiters,
+    Batch, Capabilities, Coalescible, Decoded, Encoding, OpArgs, OpKind, OpParams, Reply, asking,
+    hints, inspect, permits, queue, waiters,
 };
 use crate::{
     BackendError, Token,
     error::backend::BackendErrorKind,
-    key::slot::queue_key,
     op::{Op, QueueEntry, Renewal, Response},
     value::ValueOp,
 };
@@ -54,10 +53,20 @@ struct SubExchange {
     /// Whether it is a retention, which is encoded as a renewal.
     retains: bool,
     queue: Queue,
+    call: CallForm,
     rounds: u8,
     /// The first permission error. It is reported if no later encoding succeeds either.
     refused: Option<BackendError>,
     result: Option<Result<Response, BackendError>>,
+}
+
+/// Whether a command may be coalesced with those of other locks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum CallForm {
+    Coalescible,
+    Alone,
+    /// A coalesced call did nothing for it.
+    AloneAgain,
 }
 
 /// What a release does about the lock's queue. Without an offer, the holder could acquire the lock again before any waiter.
@@ -75,6 +84,7 @@ impl<'a> Exchange<'a> {
     /// Begins `op` with the encodings of `capabilities`.
     #[must_use]
     pub fn new(op: &Op, capabilities: &'a Capabilities) -> Self {
+        let coalesces = capabilities.coalesces();
         let sub = |kind: OpKind, key: &crate::Key, args| {
             let index = capabilities.index(kind);
             let params = OpParams { key: key.clone(), args };
@@ -89,6 +99,7 @@ impl<'a> Exchange<'a> {
                     OpKind::Release | OpKind::ForceRelease => Queue::Checked { exists: false },
                     _ => Queue::Ignored,
                 },
+                call: if coalesces { CallForm::Coalescible } else { CallForm::Alone },
                 rounds: 0,
                 refused: None,
                 result: None,
@@ -210,12 +221,13 @@ impl<'a> Exchange<'a> {
     /// Returns the commands to send now: for the first keys without a response, one command and those that follow it.
     #[must_use]
     pub fn next_batch(&self) -> Batch {
-        let mut batch = Batch::with_capacity(self.subs.len());
+        let mut batch = Batch::with_capacity(self.subs.len() + 1);
         for sub in self.open() {
-            batch.push(sub.encoding.encode(&sub.params));
+            let coalescible = sub.coalescible().filter(|_| !self.send_asking);
+            batch.push(sub.encoding.encode(&sub.params).coalescing(coalescible));
             batch.extend(sub.encoding.encode_trailing(&sub.params));
             if let Queue::Checked { .. } = sub.queue {
-                batch.push(Command::new("EXISTS").arg(&queue_key(&sub.params.key)));
+                batch.push(queue::exists(&sub.params.key));
             }
         }
         if self.send_asking {
@@ -281,7 +293,17 @@ impl SubExchange {
         1 + self.encoding.encode_trailing(&self.params).len() + usize::from(checks_queue)
     }
 
+    fn coalescible(&self) -> Option<Coalescible> {
+        let checks_queue = matches!(self.queue, Queue::Checked { .. });
+        let kind = self.encoding.coalescible().filter(|_| self.call == CallForm::Coalescible)?;
+        (checks_queue == (kind == Coalescible::Release)).then_some(kind)
+    }
+
     fn on_reply(&mut self, reply: Reply, mut behind: Vec<Reply>, capabilities: &Capabilities) {
+        if matches!(reply, Reply::Unsettled) {
+            self.call = CallForm::AloneAgain;
+            return;
+        }
         if let Queue::Checked { exists } = &mut self.queue {
             // An error means that the user has no queues.
             *exists = matches!(behind.pop(), Some(Reply::Int(1)));
@@ -323,6 +345,12 @@ impl SubExchange {
     }
 
     fn on_response(&mut self, response: Response, capabilities: &Capabilities) {
+        if self.call == CallForm::AloneAgain
+            && matches!(response, Response::Released | Response::Renewed)
+        {
+            // The server refuses a call on several locks, or routes it by its first key. Each would cost a round trip.
+            capabilities.set_coalescing(false);
+        }
         let is_free = matches!(
             response,
             Response::Released
@@ -343,7 +371,7 @@ impl SubExchange {
         self.params.args = OpArgs::Leave(Token::from_bytes(NOBODY), None);
         self.index = capabilities.index(self.kind);
         self.encoding = capabilities.encoding(self.kind);
-        (self.queue, self.rounds) = (Queue::Serving(response), 0);
+        (self.queue, self.call, self.rounds) = (Queue::Serving(response), CallForm::Alone, 0);
     }
 
     /// Returns whether this is the release of a plain lock by the queue's script.

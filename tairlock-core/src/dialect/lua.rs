@@ -2,12 +2,13 @@
 //!
 //! Tair's proxy checks the text of a script. The command of each `redis.call` must be a literal and its key literally
 //! `KEYS[n]`, no call may be an argument of another, and there is no `unpack` and no `PUBLISH`. All scripts keep these rules,
-//! apart from the file `hints.lua`, and a test holds them to that.
+//! apart from `hints.lua` and the coalesced calls, which no proxy gets. A test holds them to that.
 
 use std::sync::LazyLock;
 
 use super::{
-    Command, Decoded, Encoding, OpParams, Probe, Reply, Support, probe::int_means_supported,
+    Coalescible, Command, Decoded, Encoding, OpParams, Probe, Reply, Support,
+    probe::int_means_supported,
 };
 use crate::{BackendErrorKind, Key};
 
@@ -60,6 +61,7 @@ pub(super) struct ScriptEncoding {
     pub(super) probe: Option<Probe>,
     /// Whether this is the form of a queue's script that sends no hints.
     pub(super) is_without_hints: bool,
+    pub(super) coalescible: Option<Coalescible>,
 }
 
 impl Encoding for ScriptEncoding {
@@ -83,6 +85,10 @@ impl Encoding for ScriptEncoding {
             }
             _ => (self.decode)(params, reply),
         }
+    }
+
+    fn coalescible(&self) -> Option<Coalescible> {
+        self.coalescible
     }
 
     fn probe(&self) -> Option<Probe> {
@@ -143,9 +149,11 @@ macro_rules! script_encoding {
                 inline: None,
                 probe: None,
                 is_without_hints: false,
+                coalescible: None,
             }),
             probe: None,
             is_without_hints: false,
+            coalescible: None,
         }
     };
 }

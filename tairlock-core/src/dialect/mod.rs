@@ -7,6 +7,7 @@ mod acquire;
 mod capabilities;
 mod claim;
 mod cluster;
+mod coalesce;
 mod compare;
 pub(crate) mod detect;
 mod detector;
@@ -38,6 +39,7 @@ use std::fmt::Debug;
 
 pub use capabilities::{Capabilities, OpKind};
 pub use cluster::{asking, cluster_slots, parse_cluster_slots};
+pub use coalesce::{Coalesced, Coalescible, coalesce};
 pub use detect::{Detection, login, ping, select};
 pub use detector::{ConnectionDetection, DetectionOptions, Detector};
 pub use doctor::{diagnostic_batch, parse_diagnostics};
@@ -105,6 +107,11 @@ pub trait Encoding: Debug + Sync {
     /// Decodes the reply together with the replies to [`Encoding::encode_trailing`].
     fn decode_all(&self, params: &OpParams, reply: Reply, _behind: Vec<Reply>) -> Decoded {
         self.decode(params, reply)
+    }
+
+    /// Returns the kind of call as which its command can be [coalesced](coalesce) with others.
+    fn coalescible(&self) -> Option<Coalescible> {
+        None
     }
 
     /// Returns the probe for this encoding; `None` if every server supports it.

@@ -94,6 +94,12 @@ impl Encoding for ZCard {
     }
 }
 
+/// Returns the command that shows whether the lock at `key` has a queue.
+pub(super) fn exists(key: &Key) -> Command {
+    let mut digits = itoa::Buffer::new();
+    Command::new("EXISTS").joined(&companion_parts(digits.format(slot_tag(key)), key, "queue"))
+}
+
 /// Appends the arguments that all scripts have in common which grant a lease.
 pub(super) fn with_lease(command: Command, entry: &QueueEntry) -> Command {
     command.arg(&entry.token).arg(entry.ttl.as_millis()).arg(fence_retention(entry))

@@ -2,6 +2,7 @@
 
 use std::{borrow::Cow, fmt, sync::Arc};
 
+use super::Coalescible;
 use crate::{BackendError, Key, Token};
 
 /// Commands that are sent together.
@@ -13,6 +14,7 @@ pub struct Command {
     /// Each argument behind its length.
     bytes: Vec<u8>,
     count: usize,
+    coalescible: Option<Coalescible>,
 }
 
 /// A value that can be an argument of a command.
@@ -29,7 +31,7 @@ impl Command {
     #[must_use]
     pub fn new(name: &'static str) -> Self {
         // The scripts of the queue fit, and then need one allocation.
-        Self { bytes: Vec::with_capacity(768), count: 0 }.arg(name)
+        Self { bytes: Vec::with_capacity(768), count: 0, coalescible: None }.arg(name)
     }
 
     /// Appends an argument.
@@ -45,6 +47,22 @@ impl Command {
         self.begin_arg(parts.iter().map(|part| part.len()).sum());
         parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
         self
+    }
+
+    /// Sets the kind of call as which the command may be coalesced with others in its pipeline.
+    #[must_use]
+    pub(super) const fn coalescing(mut self, kind: Option<Coalescible>) -> Self {
+        self.coalescible = kind;
+        self
+    }
+
+    pub(super) const fn coalescible(&self) -> Option<Coalescible> {
+        self.coalescible
+    }
+
+    /// Returns the argument at `place`, where the name is at 0.
+    pub(super) fn nth(&self, place: usize) -> &[u8] {
+        self.args().nth(place).unwrap_or_default()
     }
 
     fn begin_arg(&mut self, length: usize) {
@@ -63,6 +81,27 @@ impl Command {
             (arg, rest) = behind.split_at(usize::from_ne_bytes(*length));
             arg
         })
+    }
+
+    /// Returns `batch` as the bytes that a server reads.
+    #[must_use]
+    pub fn pack(batch: &[Self]) -> Vec<u8> {
+        // The frame of an argument is about as long as the length that it replaces.
+        let mut packed = Vec::with_capacity(batch.iter().map(|it| it.bytes.len() + LENGTH).sum());
+        let begin = |packed: &mut Vec<u8>, kind: u8, length: usize| {
+            packed.push(kind);
+            packed.extend_from_slice(itoa::Buffer::new().format(length).as_bytes());
+            packed.extend_from_slice(b"\r\n");
+        };
+        for command in batch {
+            begin(&mut packed, b'*', command.count);
+            for arg in command.args() {
+                begin(&mut packed, b'$', arg.len());
+                packed.extend_from_slice(arg);
+                packed.extend_from_slice(b"\r\n");
+            }
+        }
+        packed
     }
 
     /// Returns the size of the name and all arguments, in bytes.
@@ -139,6 +178,8 @@ pub enum Reply {
     Array(Vec<Self>),
     /// An error.
     Error(BackendError),
+    /// No reply of a server: the command was coalesced with others, and their call did nothing for it.
+    Unsettled,
 }
 
 impl Reply {
@@ -158,6 +199,7 @@ impl Reply {
             Self::Status(_) => "a status",
             Self::Array(_) => "an array",
             Self::Error(_) => "an error",
+            Self::Unsettled => "no reply",
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Renewal, release and resumption as Lua scripts, which every server supports.
 
 use super::{
-    Command, Decoded, OpParams, Reply,
+    Coalescible, Command, Decoded, OpParams, Reply,
     lua::{Form, LuaScript, SCRIPTS, ScriptEncoding, lua_script, script_encoding},
 };
 use crate::op::Response;
@@ -11,11 +11,14 @@ static RELEASE_SCRIPT: LuaScript = lua_script!("release.lua");
 static RESUME_SCRIPT: LuaScript = lua_script!("resume.lua");
 
 /// Extends the key's TTL if the key holds the token.
-pub(super) static RENEW: ScriptEncoding =
-    script_encoding!(renew, |_, reply| decode(reply, Response::Renewed));
+pub(super) static RENEW: ScriptEncoding = ScriptEncoding {
+    coalescible: Some(Coalescible::Renewal),
+    ..script_encoding!(renew, |_, reply| decode(reply, Response::Renewed))
+};
 /// Deletes the key if it holds the token.
 pub(super) static RELEASE: ScriptEncoding = ScriptEncoding {
     probe: Some(SCRIPTS),
+    coalescible: Some(Coalescible::Release),
     ..script_encoding!(release, |_, reply| decode(reply, Response::Released))
 };
 

@@ -48,8 +48,7 @@ pub fn pipeline(batch: &Batch) -> Pipeline {
 }
 
 /// Converts one command.
-#[must_use]
-pub fn command(command: &Command) -> Cmd {
+fn command(command: &Command) -> Cmd {
     let mut cmd = Cmd::with_capacity(command.args().len(), command.size());
     for arg in command.args() {
         cmd.write_arg(arg);

@@ -28,6 +28,7 @@ fn pipeline_has_every_argument_of_the_batch() {
     let batch = vec![Command::new("a").arg(""), Command::new("b")];
     let packed = pipeline(&batch).get_packed_pipeline();
     assert_eq!(packed, b"*2\r\n$1\r\na\r\n$0\r\n\r\n*1\r\n$1\r\nb\r\n");
+    assert_eq!(Command::pack(&batch), packed);
 }
 
 #[test]

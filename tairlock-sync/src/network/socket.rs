@@ -10,9 +10,9 @@ use std::{
 
 use redis::{RedisResult, Value};
 use tairlock_core::{
-    dialect::{Batch, Reply},
+    dialect::{Batch, Command, Reply},
     driver::{BoxFuture, redis::Wire},
-    redis::{command, command_error, pipeline, reply},
+    redis::{command_error, reply},
     sync::lock_ignoring_poison,
 };
 
@@ -45,7 +45,9 @@ impl Socket {
         if self.is_broken() {
             return Err(std::io::Error::other("the connection was closed after an error").into());
         }
-        let sent = session.set_socket_timeout(timeout).and_then(|()| session.write(batch));
+        let sent = session.set_socket_timeout(timeout);
+        let sent =
+            sent.and_then(|()| session.connection.send_packed_command(&Command::pack(batch)));
         let replies = sent.and_then(|()| session.read(batch.len(), deadline));
         self.is_broken.store(replies.is_err(), Ordering::Relaxed);
         replies
@@ -81,15 +83,6 @@ struct Session {
 }
 
 impl Session {
-    fn write(&mut self, batch: &Batch) -> RedisResult<()> {
-        let packed = match batch.as_slice() {
-            [] => return Ok(()),
-            [only] => command(only).get_packed_command(),
-            _ => pipeline(batch).get_packed_pipeline(),
-        };
-        self.connection.send_packed_command(&packed)
-    }
-
     fn read(&mut self, expected: usize, deadline: Instant) -> RedisResult<Vec<Reply>> {
         let mut replies = Vec::with_capacity(expected);
         while replies.len() < expected {

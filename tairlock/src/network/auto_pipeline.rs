@@ -15,7 +15,7 @@ use futures_channel::oneshot;
 use futures_util::future::{Either, poll_immediate, select};
 use redis::{RedisError, RedisResult};
 use tairlock_core::{
-    dialect::{Batch, Command, Reply},
+    dialect::{Batch, Command, Reply, coalesce},
     driver::yield_now,
     sync::lock_ignoring_poison,
 };
@@ -23,9 +23,9 @@ use tairlock_core::{
 use super::raw::RawConnection;
 use crate::runtime::Runtime;
 
-/// The limits of a pipeline, so that its first commands do not wait long for the replies to the last. A batch that
-/// exceeds them is sent alone.
-const MAX_COMMANDS: usize = 128;
+/// The limits of a pipeline. With one large pipeline, client and server would take turns. With several under way, they work at the
+/// same time. A batch that exceeds the limits is sent alone.
+const MAX_COMMANDS: usize = 32;
 const MAX_BYTES: usize = 64 * 1024;
 
 /// The largest number of pipelines under way. redis-rs accepts 50 at once, and only then is their order certain.
@@ -217,6 +217,7 @@ impl Flush {
             callers.push((request.batch.len(), request.reply_to));
             batch.extend(request.batch);
         }
+        let (batch, coalesced) = coalesce(batch);
         let mut sending = pin!(shared.raw.send_batch(batch));
         // From the first poll on, it is ahead of all that is sent later.
         let replied = poll_immediate(&mut sending).await;
@@ -229,7 +230,7 @@ impl Flush {
                 Either::Right(_) => return,
             },
         };
-        distribute(replied, callers);
+        distribute(replied.map(|replies| coalesced.expand(replies)), callers);
         drop(in_flight);
         shared.schedule(runtime);
     }

@@ -30,6 +30,24 @@ impl Command {
     pub fn is(&self, words: &str) -> bool {
         begins_with(&self.words, words)
     }
+
+    /// The number of releases or renewals that it has coalesced; 0 for any other command.
+    #[must_use]
+    pub fn coalesced(&self) -> usize {
+        let [_, script, _, rest @ ..] = &self.words[..] else { return 0 };
+        // A member has two keys and a token, or a key, a token and a TTL.
+        if self.is("EVAL") && script.ends_with(b"table.concat(digits)\n") {
+            rest.len() / 3
+        } else {
+            0
+        }
+    }
+
+    /// The number of calls of stored scripts that it is, or that it replaces.
+    #[must_use]
+    pub fn script_calls(&self) -> usize {
+        if self.is("EVALSHA") { 1 } else { self.coalesced() }
+    }
 }
 
 /// Its words with blanks between, bytes that are no text escaped.

@@ -10,12 +10,15 @@ use std::{
 
 use futures_util::future::join_all;
 use tairlock::{BackendErrorKind, Client, Error, Holder, LockGuard, ReleaseOutcome};
-use tairlock_tests::{HANG_TIMEOUT, Proxy, Server, proxy::Command};
+use tairlock_tests::{
+    HANG_TIMEOUT, Proxy, Server, proxy::Command, real_time::wait_until, server::Builder,
+};
 
 use crate::executor::{Executor, for_each_executor, yield_once};
 
 for_each_executor!(
     concurrent_callers_get_their_own_replies,
+    concurrent_releases_are_coalesced,
     cancelled_caller_harms_no_other,
     error_fails_only_its_own_command,
     lost_connection_fails_what_was_on_it,
@@ -37,7 +40,11 @@ fn connected(executor: &impl Executor) -> (Server, Client) {
 }
 
 fn connected_by_proxy(executor: &impl Executor) -> (Server, Proxy, Client) {
-    let server = Server::redis7().start().expect("a server");
+    connected_by_proxy_to(executor, Server::redis7())
+}
+
+fn connected_by_proxy_to(executor: &impl Executor, server: Builder) -> (Server, Proxy, Client) {
+    let server = server.start().expect("a server");
     let proxy = Proxy::start(server.addr()).expect("a proxy");
     let build = Client::builder().url(proxy.url()).response_timeout(RESPONSE).build();
     let client = executor.block_on(build).expect("a client");
@@ -86,6 +93,17 @@ fn concurrent_callers_get_their_own_replies(executor: &impl Executor) {
     }
 }
 
+fn concurrent_releases_are_coalesced(executor: &impl Executor) {
+    let (server, proxy, client) = connected_by_proxy(executor);
+    let pair = async |number| release(take(&client, &format!("lock:{number}")).await).await;
+    // Whether two releases meet in a pipeline is up to the executor.
+    wait_until("a coalesced call", || {
+        executor.block_on(join_all((0..CALLERS).map(pair)));
+        proxy.commands().iter().any(|command| command.coalesced() > 1)
+    });
+    assert_eq!(redis::cmd("DBSIZE").query(&mut server.cli()), Ok(0));
+}
+
 fn cancelled_caller_harms_no_other(executor: &impl Executor) {
     let (_server, proxy, client) = connected_by_proxy(executor);
     for cancelled in 0..4 {
@@ -111,7 +129,8 @@ fn cancelled_caller_harms_no_other(executor: &impl Executor) {
 /// Tair's proxy refuses the requests of a connection beyond 1,000 pending ones. Callers and renewals have a connection each.
 fn pending_commands_stay_below_tairs_limit(executor: &impl Executor) {
     const KEYS: usize = 1_200;
-    let (_server, proxy, client) = connected_by_proxy(executor);
+    // Its renewals are a `SET` each, which nothing coalesces.
+    let (_server, proxy, client) = connected_by_proxy_to(executor, Server::valkey9());
     let latency = Duration::from_millis(300);
     proxy.delay(latency);
     // No command is answered within `latency`, so those that arrive within that time are pending together.
@@ -131,7 +150,8 @@ fn pending_commands_stay_below_tairs_limit(executor: &impl Executor) {
     {
         extended.expect("an extension");
     }
-    assert!((1..1_000).contains(&most_pending("EVALSHA")), "{}", most_pending("EVALSHA"));
+    let pending = most_pending("SET");
+    assert!((1..1_000).contains(&pending), "{pending}");
     proxy.heal();
 }
 

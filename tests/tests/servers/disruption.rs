@@ -114,11 +114,11 @@ fn guard_dropped_during_pause_is_released(driver: &dyn Driver) {
         take(&*client, &LockOptions::new("kept").ttl(TTL_MS)),
         take(&*client, &LockOptions::new("k").ttl(TTL_MS)),
     );
-    assert!(proxy.wait_for("EVALSHA", 1, HANG_TIMEOUT), "the first renewal is under way");
+    wait_until("the first renewal is under way", || proxy.script_calls() > 0);
     wait_until("renewed, and the script is known", || kept.lease().remaining() > RENEWAL * 2);
-    let renewals = proxy.count("EVALSHA");
+    let renewals = proxy.script_calls();
     run_command(&server, "CLIENT PAUSE 1500 ALL");
-    assert!(proxy.wait_for("EVALSHA", renewals + 1, HANG_TIMEOUT), "the next is under way");
+    wait_until("the next is under way", || proxy.script_calls() > renewals);
     drop(dropped);
     let next = take(&*client, &LockOptions::new("k").wait(10_000));
     assert_released(next);

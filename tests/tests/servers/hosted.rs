@@ -79,7 +79,8 @@ fn composed_scripts(dialect: &Path) -> Vec<Vec<String>> {
     lists.map(names).collect()
 }
 
-/// The proxy allows publishing in no form, so each script that sends hints has a twin without them.
+/// The proxy allows publishing in no form, so each script that sends hints has a twin without them. It gets no
+/// coalesced call.
 #[test]
 fn scripts_without_hints_pass_tairs_check() {
     let dialect = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tairlock-core/src/dialect");
@@ -90,7 +91,7 @@ fn scripts_without_hints_pass_tairs_check() {
         let broken = broken_rule(&source);
         assert_eq!(
             broken.is_some(),
-            files.iter().any(|file| file == "hints.lua"),
+            files.iter().any(|file| file == "hints.lua" || file.ends_with("_coalesced.lua")),
             "{files:?}: {broken:?}"
         );
     }

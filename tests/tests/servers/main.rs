@@ -3,6 +3,7 @@
 mod auto_pipeline;
 mod cancel_safety;
 mod claims;
+mod coalescing;
 mod commands;
 mod confirm;
 mod connect;

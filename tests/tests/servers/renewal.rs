@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    iter,
     time::{Duration, Instant},
 };
 
@@ -38,14 +39,16 @@ fn two_thousand_leases_renew_in_few_batches(driver: &dyn Driver) {
         .collect();
     proxy.clear();
     let began = Instant::now();
-    let is_renewal = |command: &Command| command.is("EVALSHA");
-    while proxy.commands().into_iter().filter(is_renewal).count() <= 2 * LEASES {
+    while proxy.script_calls() <= 2 * LEASES {
         assert_eq!(guards[0].lease().wait_lost(ROUND / 4), None);
         assert!(began.elapsed() < HANG_TIMEOUT, "the leases are renewed");
     }
 
     let commands = proxy.commands();
-    let renewals: Vec<_> = commands.iter().filter(|command| is_renewal(command)).collect();
+    let renewals: Vec<&Command> = commands
+        .iter()
+        .flat_map(|command| iter::repeat_n(command, command.script_calls()))
+        .collect();
     let rounds = began.elapsed().as_millis() / ROUND.as_millis() + 1;
     let rounds = usize::try_from(rounds).expect("few");
     assert!(renewals.len() <= LEASES * (rounds + 1), "{} renewals", renewals.len());

@@ -134,7 +134,7 @@ fn foreign_touches_under_load_lose_no_lease(driver: &dyn Driver) {
     await_tracked(&server, LEASES);
     proxy.clear();
     let (mut cli, began) = (server.cli(), Instant::now());
-    while proxy.count("EVALSHA") < 4 * LEASES {
+    while proxy.script_calls() < 4 * LEASES {
         for at in 0..LEASES {
             redis::cmd("PEXPIRE").arg(key(at)).arg(3_000).exec(&mut cli).expect("PEXPIRE");
         }
@@ -143,6 +143,6 @@ fn foreign_touches_under_load_lose_no_lease(driver: &dyn Driver) {
     let lost: Vec<_> = held.iter().filter(|guard| !guard.lease().is_held()).collect();
     assert!(lost.is_empty(), "{} lost, the first: {:?}", lost.len(), lost[0].lease());
     // The pause between two reads of a key doubles within a round of renewals.
-    let (reads, renewals) = (proxy.count("GET"), proxy.count("EVALSHA"));
+    let (reads, renewals) = (proxy.count("GET"), proxy.script_calls());
     assert!(reads <= 6 * renewals, "{reads} reads, {renewals} renewals");
 }

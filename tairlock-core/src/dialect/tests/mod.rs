@@ -1,5 +1,6 @@
 //! Tests of the dialects with replies that healthy servers rarely send. `tests/differential.rs` has the usual ones.
 
+mod coalescing;
 mod detection;
 mod diagnostics;
 mod exchange;

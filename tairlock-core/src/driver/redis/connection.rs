@@ -140,7 +140,10 @@ impl RedisConnection {
             }
             let mut detection = endpoint.detector.start(unused_key(endpoint.detector.prefix()));
             let error = match connection.detect(&mut detection, deadline).await {
-                Ok(found) => return Ok(Self { capabilities: Arc::new(found), ..connection }),
+                Ok(found) => {
+                    found.set_coalescing(endpoint.settings.coalesces);
+                    return Ok(Self { capabilities: Arc::new(found), ..connection });
+                }
                 Err(error) if error.kind() == BackendErrorKind::Unreachable => error,
                 Err(error) => return Err(error),
             };
@@ -222,6 +225,7 @@ impl RedisConnection {
         if batch.is_empty() {
             return Ok(Vec::new());
         }
+        let (batch, coalesced) = dialect::coalesce(batch);
         let replies = self.wire.send(batch, timeout).await;
         match &replies {
             Ok(_) => *lock(&self.last_reply) = time::now(),
@@ -236,7 +240,7 @@ impl RedisConnection {
                 }
             }
         }
-        replies
+        replies.map(|replies| coalesced.expand(replies))
     }
 
     /// Makes the connection ready for operations at `now`, and returns what is left of `timeout`. `needs_check` says whether

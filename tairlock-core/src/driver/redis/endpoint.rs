@@ -39,6 +39,9 @@ pub struct Settings {
     pub(super) member: Option<Member>,
     /// The reaction to a redirect, if the server is the client's only one.
     pub(super) redirects: Option<Arc<Redirects>>,
+    /// Whether one script call may have the keys of several locks. The node of a cluster would refuse it, and a member of a quorum
+    /// has no time to be asked twice about a key that it has lost.
+    pub(super) coalesces: bool,
 }
 
 impl Settings {
@@ -52,7 +55,8 @@ impl Settings {
     ) -> Self {
         choose_cryptography();
         let (timeouts, detection) = (options.timeouts, options.detection());
-        Self { io, network, timeouts, detection, access, member: None, redirects: None }
+        let (member, redirects) = (None, None);
+        Self { io, network, timeouts, detection, access, member, redirects, coalesces: true }
     }
 }
 

@@ -82,7 +82,8 @@ pub fn quorum(clients: Vec<Client>, needed: Option<usize>, settings: Settings) -
     let server = |(index, client)| {
         let member =
             Some(Member { index, ids: Arc::clone(&ids), addresses: Arc::clone(&addresses) });
-        let server = Server::new(Source::Client(client), Settings { member, ..settings.clone() });
+        let settings = Settings { member, coalesces: false, ..settings.clone() };
+        let server = Server::new(Source::Client(client), settings);
         Arc::new(server) as Arc<dyn Backend>
     };
     let members = clients.into_iter().enumerate().map(server).collect();

@@ -38,7 +38,7 @@ fn dropped_guards_share_one_round_trip() {
     let guards = client.acquire_all(&["a", "b", "c"].map(lock)).expect("free locks");
     proxy.clear();
     drop(guards);
-    assert_eq!((proxy.count("EVALSHA"), round_trips(&BlockingDriver, &proxy)), (3, 1));
+    assert_eq!((proxy.script_calls(), round_trips(&BlockingDriver, &proxy)), (3, 1));
 }
 
 #[test]

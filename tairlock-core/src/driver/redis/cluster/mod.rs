@@ -55,7 +55,7 @@ pub struct Cluster {
 impl ClusterBackend {
     /// Creates the backend from `seeds`: one node or more, on TCP. All nodes are reached with the settings of the first.
     pub(super) fn new(seeds: &[Client], settings: Settings) -> Self {
-        let template = seeds[0].clone();
+        let (template, settings) = (seeds[0].clone(), Settings { coalesces: false, ..settings });
         let seeds: Vec<_> = seeds.iter().filter_map(address_of).collect();
         let (refresh, nodes) = (Arc::default(), Mutex::default());
         let topology = Mutex::new(Topology::new(seeds.clone()));

@@ -30,7 +30,8 @@ impl Nemesis {
             _ => ("reply late", Fault::Delay(late)),
         };
         // Any command, or one of those that decide who holds a lock.
-        let words = self.random.pick(&["", "SET", "EVALSHA", "EVALSHA", "GET", "SUBSCRIBE"]);
+        let words =
+            self.random.pick(&["", "SET", "EVALSHA", "EVALSHA", "EVAL", "GET", "SUBSCRIBE"]);
         self.record(kind, format!("proxy {at}, {words:?}, {fault:?}"));
         let proxy = &self.servers.proxies()[at];
         proxy.once(words, fault);

@@ -1,0 +1,178 @@
+//! [`coalesce`]: the releases in a pipeline become one script call, and so do its renewals.
+//!
+//! A script call costs the server more than the commands in it. Each member of a coalesced call gets the replies that its own
+//! commands would have had. If the call did nothing for it, it gets [`Reply::Unsettled`], and sends those commands by itself. So
+//! only a success comes from here: a proxy that routes the call by its first key can make no lease look lost.
+
+use foldhash::{HashSet, HashSetExt as _};
+
+use super::{
+    Batch, Command, Reply,
+    lua::{Form, LuaScript, lua_script},
+};
+
+static RELEASE: LuaScript = lua_script!("release_coalesced.lua");
+static RENEW: LuaScript = lua_script!("renew_coalesced.lua");
+
+/// The largest number of members of one call, during which the server serves nobody else.
+const MAX_MEMBERS: usize = 200;
+
+/// The places of the arguments in `EVALSHA digest 1 key token ttl`, and in `EXISTS queue`.
+const KEY: usize = 3;
+const TOKEN: usize = 4;
+const TTL: usize = 5;
+const QUEUE: usize = 1;
+
+/// A kind of script call that can be coalesced with others of its kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Coalescible {
+    /// The release of a plain lock. The next command is `EXISTS` on its queue.
+    Release,
+    /// The renewal of a plain lock.
+    Renewal,
+}
+
+impl Coalescible {
+    /// Returns the number of commands of one member.
+    const fn commands(self) -> usize {
+        match self {
+            Self::Release => 2,
+            Self::Renewal => 1,
+        }
+    }
+
+    /// Returns the call for the members that begin at these places of `batch`.
+    ///
+    /// The script is sent as text. That costs each member little, and no call can find the server without it.
+    fn call(self, batch: &[Command], members: &[usize]) -> Command {
+        let append = |call: Command, offset: usize, place: usize| {
+            members.iter().fold(call, |call, at| call.arg(batch[at + offset].nth(place)))
+        };
+        match self {
+            Self::Release => {
+                let call = RELEASE.without_keys(Form::Inline, 2 * members.len());
+                append(append(append(call, 0, KEY), 1, QUEUE), 0, TOKEN)
+            }
+            Self::Renewal => {
+                let call = RENEW.without_keys(Form::Inline, members.len());
+                append(append(append(call, 0, KEY), 0, TOKEN), 0, TTL)
+            }
+        }
+    }
+}
+
+/// The calls in a coalesced batch, by which its replies become those of the original batch.
+#[derive(Debug, Default)]
+pub struct Coalesced {
+    /// Sorted by their first members.
+    calls: Vec<Call>,
+    /// The number of commands in the original batch.
+    commands: usize,
+}
+
+#[derive(Debug)]
+struct Call {
+    kind: Coalescible,
+    /// The places of the members in the original batch. The call stands in that of the first one.
+    members: Vec<usize>,
+}
+
+/// Replaces the coalescible commands of `batch` by one call for each kind that has several.
+#[must_use]
+pub fn coalesce(batch: Batch) -> (Batch, Coalesced) {
+    let calls = find_calls(&batch);
+    if calls.is_empty() {
+        return (batch, Coalesced::default());
+    }
+    let commands: Vec<_> = calls.iter().map(|call| call.kind.call(&batch, &call.members)).collect();
+    let coalesced = Coalesced { calls, commands: batch.len() };
+    let mut places: Vec<_> = batch.into_iter().map(Some).collect();
+    for (call, command) in coalesced.calls.iter().zip(commands) {
+        call.places().for_each(|at| places[at] = None);
+        places[call.members[0]] = Some(command);
+    }
+    (places.into_iter().flatten().collect(), coalesced)
+}
+
+/// Returns the calls with several members.
+///
+/// A member moves ahead to the first one, so it still precedes a `WAIT` that confirms it. It passes no command that names its key:
+/// a release that passed the acquire of a cancelled caller would find nothing, and the lock would stay until its TTL ends.
+fn find_calls(batch: &[Command]) -> Vec<Call> {
+    let mut coalescible = (0..batch.len()).filter(|&at| batch[at].coalescible().is_some());
+    let (Some(first), Some(last)) = (coalescible.next(), coalescible.next_back()) else {
+        return Vec::new();
+    };
+    let (mut calls, mut named) = (Vec::<Call>::new(), HashSet::with_capacity(4 * batch.len()));
+    let mut at = first;
+    while at <= last {
+        let Some(kind) = batch[at].coalescible() else {
+            named.extend(batch[at].args().skip(1));
+            at += 1;
+            continue;
+        };
+        if named.insert(batch[at].nth(KEY)) {
+            let has_room = |call: &&mut Call| call.kind == kind && call.members.len() < MAX_MEMBERS;
+            match calls.iter_mut().find(has_room) {
+                Some(call) => call.members.push(at),
+                None => calls.push(Call { kind, members: vec![at] }),
+            }
+        }
+        at += kind.commands();
+    }
+    calls.retain(|call| call.members.len() > 1);
+    calls
+}
+
+impl Coalesced {
+    /// Returns a reply for each command of the original batch. If some of `replies` are missing, so are some of these.
+    #[must_use]
+    pub fn expand(self, replies: Vec<Reply>) -> Vec<Reply> {
+        if self.calls.is_empty() {
+            return replies;
+        }
+        let mut expanded = vec![None; self.commands];
+        let (mut replies, mut calls) = (replies.into_iter(), self.calls.iter().peekable());
+        for at in 0..self.commands {
+            if expanded[at].is_some() {
+                continue;
+            }
+            let Some(reply) = replies.next() else { break };
+            match calls.next_if(|call| call.members[0] == at) {
+                Some(call) => call.distribute(&reply, &mut expanded),
+                None => expanded[at] = Some(reply),
+            }
+        }
+        expanded.into_iter().flatten().collect()
+    }
+}
+
+impl Call {
+    /// Returns the places of all commands that the call replaces.
+    fn places(&self) -> impl Iterator<Item = usize> {
+        self.members.iter().flat_map(|&at| at..at + self.kind.commands())
+    }
+
+    fn distribute(&self, reply: &Reply, expanded: &mut [Option<Reply>]) {
+        for (member, &at) in self.members.iter().enumerate() {
+            let (own, has_queue) = match reply {
+                Reply::Bytes(digits) if digits.len() == self.members.len() => {
+                    match digits[member] {
+                        b'0' => (Reply::Unsettled, false),
+                        digit @ (b'1' | b'2') => (Reply::Int(1), digit == b'2'),
+                        _ => (Reply::Nil, false),
+                    }
+                }
+                // The error may concern one key, or only a call on several.
+                Reply::Error(error) if !error.is_ambiguous() => (Reply::Unsettled, false),
+                Reply::Error(_) => (reply.clone(), false),
+                // No member expects this, so its outcome is unknown.
+                _ => (Reply::Nil, false),
+            };
+            expanded[at] = Some(own);
+            if self.kind == Coalescible::Release {
+                expanded[at + 1] = Some(Reply::Int(has_queue.into()));
+            }
+        }
+    }
+}
