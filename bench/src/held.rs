@@ -18,8 +18,9 @@ use crate::{
 };
 
 pub(crate) const TITLE: &str = "Held leases";
-/// The TTL grows with the number of leases, so that this rate stays the same.
-const RENEWALS_PER_SECOND: u32 = 10_000;
+/// The numbers of leases, and their TTLs. Each is renewed after a third of that.
+const LOADS: [(u32, Duration); 2] =
+    [(1_000, Duration::from_secs(10)), (100_000, Duration::from_secs(30))];
 const BATCH: u32 = 100;
 const MEASURED: Duration = Duration::from_secs(10);
 
@@ -27,6 +28,7 @@ const MEASURED: Duration = Duration::from_secs(10);
 pub(crate) struct Job {
     subject: Subject,
     leases: u32,
+    ttl: Duration,
     urls: Vec<String>,
 }
 
@@ -37,8 +39,9 @@ pub(crate) struct Held {
     pub(crate) leases: u32,
     /// The keys on the server at the end.
     pub(crate) kept: u32,
-    pub(crate) client_cores: f64,
-    pub(crate) server_cores: f64,
+    /// The processor time for one lease in one second, in seconds.
+    pub(crate) client_cpu: f64,
+    pub(crate) server_cpu: f64,
     pub(crate) reads_per_second: f64,
     pub(crate) bytes_per_lease: u64,
 }
@@ -46,13 +49,14 @@ pub(crate) struct Held {
 pub(crate) fn measure(is_wanted: impl Fn(&Subject) -> bool) -> Result<Vec<Held>> {
     use Subject::{AsyncRedisLock, Bare, Distkit, Rlock, Tairlock};
     let mut results = Vec::new();
-    for leases in [10_000, 100_000] {
+    for (leases, ttl) in LOADS {
         for subject in
             [Bare, Tairlock, Rlock, AsyncRedisLock, Distkit].into_iter().filter(&is_wanted)
         {
             eprintln!("{TITLE}: {leases}, {}", subject.name());
             let servers = Servers::start(Kind::Redis7, 1)?;
-            let job = serde_json::to_string(&Job { subject, leases, urls: servers.urls.clone() })?;
+            let job =
+                serde_json::to_string(&Job { subject, leases, ttl, urls: servers.urls.clone() })?;
             let mut command = Command::new(env::current_exe()?);
             let output = command.args(["--hold", &job]).stderr(Stdio::inherit()).output()?;
             ensure!(output.status.success(), "{} failed to hold {leases} leases", subject.name());
@@ -63,10 +67,9 @@ pub(crate) fn measure(is_wanted: impl Fn(&Subject) -> bool) -> Result<Vec<Held>>
 }
 
 /// Holds the leases of `job`, prints their cost as JSON, and ends the process.
-pub(crate) async fn hold(Job { subject, leases, urls }: Job) -> Result<()> {
-    let pause = Duration::from_secs(1) * BATCH / RENEWALS_PER_SECOND;
-    let period = pause * (leases / BATCH);
-    let (client, memory) = (subject.connect(&urls, period * 3).await?, resident_bytes()?);
+pub(crate) async fn hold(Job { subject, leases, ttl, urls }: Job) -> Result<()> {
+    let pause = ttl / 3 / (leases / BATCH);
+    let (client, memory) = (subject.connect(&urls, ttl).await?, resident_bytes()?);
     let keys = |batch| (batch * BATCH..(batch + 1) * BATCH).map(|key| format!("held-{key}"));
     let mut ticks = interval(pause);
     for batch in (0..leases / BATCH).map(keys) {
@@ -78,7 +81,7 @@ pub(crate) async fn hold(Job { subject, leases, urls }: Job) -> Result<()> {
         }
     }
     if subject == Subject::Bare {
-        let mut renewer = bare::Renewer::connect(&urls[0], period * 3).await?;
+        let mut renewer = bare::Renewer::connect(&urls[0], ttl).await?;
         tokio::spawn(async move {
             for batch in (0..leases / BATCH).cycle() {
                 ticks.tick().await;
@@ -94,8 +97,8 @@ pub(crate) async fn hold(Job { subject, leases, urls }: Job) -> Result<()> {
         subject: subject.name().into(),
         leases,
         kept: query(&urls[0], "DBSIZE")?,
-        client_cores: usage.client_cpu,
-        server_cores: usage.server_cpu,
+        client_cpu: usage.client_cpu / f64::from(leases),
+        server_cpu: usage.server_cpu / f64::from(leases),
         reads_per_second: usage.reads,
         bytes_per_lease: resident_bytes()?.saturating_sub(memory) / u64::from(leases),
     };

@@ -6,9 +6,9 @@ use anyhow::{Context as _, Result, ensure};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    placement::Placement,
     round::Callers,
     scenario::{self, Scenario},
-    servers::Servers,
     subjects::Subject,
 };
 
@@ -48,7 +48,7 @@ fn count(job: &Job) -> Result<Count> {
     let mut valgrind = Command::new("valgrind");
     valgrind.args(["--tool=callgrind", "--callgrind-out-file=/dev/null", "--fair-sched=yes"]);
     valgrind.arg(env::current_exe()?).arg("--call").arg(serde_json::to_string(job)?);
-    let output = valgrind.env("TOKIO_WORKER_THREADS", "1").output().context("install valgrind")?;
+    let output = valgrind.output().context("install valgrind")?;
     let log = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "the program failed under valgrind:\n{log}");
     // Servers are started by a fork, which reports its own count first.
@@ -60,11 +60,15 @@ fn count(job: &Job) -> Result<Count> {
 }
 
 /// Runs `job` in this process, and prints the number of calls.
-pub(crate) async fn call(job: Job) -> Result<()> {
+pub(crate) fn call(job: Job) -> Result<()> {
     let scenario = scenario::all().into_iter().find(|scenario| scenario.title == job.title);
     let scenario = scenario.context("no such scenario")?;
-    let servers = Servers::start(scenario.server, scenario.nodes)?;
-    let callers = Callers::connect(job.subject, &scenario, &servers).await?;
-    println!("{}", callers.run(job.time).await?.latencies.len());
+    let has_two_cores = Placement::CoreEach.is_possible();
+    let placement = if has_two_cores { Placement::CoreEach } else { Placement::OneCore };
+    let (servers, runtime) = placement.enter(|| scenario.start_servers())?;
+    let round = runtime.block_on(async {
+        Callers::connect(job.subject, &scenario, &servers).await?.run(job.time).await
+    })?;
+    println!("{}", round.latencies.len());
     Ok(())
 }

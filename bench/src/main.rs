@@ -2,6 +2,8 @@
 
 mod held;
 mod instructions;
+mod placement;
+mod relay;
 mod report;
 mod round;
 mod scenario;
@@ -13,6 +15,7 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
+use placement::Placement;
 use report::{Comparison, Report};
 use scenario::Scenario;
 use servers::Servers;
@@ -30,7 +33,7 @@ struct Arguments {
     /// The number of rounds. The subjects take turns in each.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    /// The time of one subject in one round.
+    /// The time of one subject in one round. It is five times as long where clients compete.
     #[arg(long, default_value_t = 400, value_parser = clap::value_parser!(u64).range(10..))]
     millis: u64,
     /// Writes the Markdown, the same figures as JSON, and charts into this folder.
@@ -45,16 +48,22 @@ struct Arguments {
     /// The job of a process that this program has started.
     #[arg(long, hide = true)]
     hold: Option<String>,
+    /// The job of a process between clients and a server.
+    #[arg(long, hide = true)]
+    relay: Option<String>,
 }
 
-#[tokio::main]
-async fn main() -> Result<()> {
+fn main() -> Result<()> {
     let arguments = Arguments::parse();
     if let Some(job) = &arguments.hold {
-        return held::hold(serde_json::from_str(job)?).await;
+        let ((), runtime) = Placement::TwoCores.enter(|| Ok(()))?;
+        return runtime.block_on(held::hold(serde_json::from_str(job)?));
+    }
+    if let Some(job) = &arguments.relay {
+        return relay::run(serde_json::from_str(job)?);
     }
     if let Some(job) = &arguments.call {
-        return instructions::call(serde_json::from_str(job)?).await;
+        return instructions::call(serde_json::from_str(job)?);
     }
     let matches = |name: &str, texts: &[String]| {
         texts.is_empty() || texts.iter().any(|text| name.contains(text))
@@ -62,7 +71,8 @@ async fn main() -> Result<()> {
     let mut scenarios = scenario::all();
     scenarios.retain_mut(|scenario| {
         scenario.subjects.retain(|subject| matches(subject.name(), &arguments.subject));
-        matches(&scenario.title, &arguments.only) && !scenario.subjects.is_empty()
+        let can_run = !scenario.subjects.is_empty() && scenario.placement.is_possible();
+        can_run && matches(&scenario.title, &arguments.only)
     });
     if arguments.instructions {
         return instructions::print(&scenarios);
@@ -70,10 +80,12 @@ async fn main() -> Result<()> {
     let mut report = Report::new()?;
     for scenario in &scenarios {
         eprintln!("{}", scenario.title);
-        report.comparisons.push(compare(scenario, &arguments).await?);
+        let (servers, runtime) = scenario.placement.enter(|| scenario.start_servers())?;
+        report.comparisons.push(runtime.block_on(compare(scenario, &servers, &arguments))?);
     }
     if matches(held::TITLE, &arguments.only) {
-        report.held = held::measure(|subject| matches(subject.name(), &arguments.subject))?;
+        let measure = || held::measure(|subject| matches(subject.name(), &arguments.subject));
+        (report.held, _) = Placement::TwoCores.enter(measure)?;
     }
     let is_empty = report.comparisons.is_empty() && report.held.is_empty();
     ensure!(!is_empty, "no scenario matches; BENCHMARKS.md leads to their titles and subjects");
@@ -81,12 +93,15 @@ async fn main() -> Result<()> {
     arguments.save.map_or(Ok(()), |folder| report.save(&folder))
 }
 
-async fn compare(scenario: &Scenario, arguments: &Arguments) -> Result<Comparison> {
-    let servers = Servers::start(scenario.server, scenario.nodes)?;
-    let time = Duration::from_millis(arguments.millis) * scenario.stretch;
+async fn compare(
+    scenario: &Scenario,
+    servers: &Servers,
+    arguments: &Arguments,
+) -> Result<Comparison> {
+    let time = Duration::from_millis(arguments.millis) * scenario.stretch();
     let mut measured = Vec::new();
     for &subject in &scenario.subjects {
-        let callers = round::Callers::connect(subject, scenario, &servers).await?;
+        let callers = round::Callers::connect(subject, scenario, servers).await?;
         // Opens the remaining connections, and loads scripts.
         callers.run(time / 2).await.context(subject.name())?;
         measured.push((subject, callers, Vec::new()));

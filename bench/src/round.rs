@@ -33,6 +33,8 @@ pub(crate) struct Round {
 struct Call {
     caller: usize,
     latency: Duration,
+    /// Whether it ended within the round. The last call of a caller may end much later, while others have stopped.
+    is_in_time: bool,
     section: Option<(Instant, Instant)>,
 }
 
@@ -73,9 +75,11 @@ impl<'a> Callers<'a> {
         let callers = if self.subject == Subject::BareAlone { 1 } else { self.scenario.callers };
         let running = (0..callers).map(|caller| self.spawn(caller, began + time));
         let calls = try_join_all(running).await?.into_iter().collect::<Result<Vec<_>>>()?;
-        let (elapsed, after) = (began.elapsed(), Usage::now(self.urls)?);
+        let after = Usage::now(self.urls)?;
 
-        let shares = || calls.iter().map(|calls| calls.len() as f64);
+        let shares =
+            || calls.iter().map(|calls| calls.iter().filter(|it| it.is_in_time).count() as f64);
+        let per_second = shares().sum::<f64>() / time.as_secs_f64();
         let fairness = shares().fold(f64::MAX, f64::min) / shares().fold(1.0, f64::max);
         let calls: Vec<Call> = calls.into_iter().flatten().collect();
         let expected = counted.map(|count| count + calls.len() as u64);
@@ -84,7 +88,7 @@ impl<'a> Callers<'a> {
         latencies.sort_by(f64::total_cmp);
         let takes_turns = self.scenario.is_contended && (self.scenario.mode)(0) == Mode::Exclusive;
         Ok(Round {
-            per_second: calls.len() as f64 / elapsed.as_secs_f64(),
+            per_second,
             latencies,
             fairness,
             gaps: if takes_turns { gaps(&calls)? } else { Vec::new() },
@@ -106,9 +110,11 @@ impl<'a> Callers<'a> {
                 }
                 client.call(&key, &mut section).await?;
                 let held = section.times.map_or(Duration::ZERO, |(began, ended)| ended - began);
+                let ended = Instant::now();
                 calls.push(Call {
                     caller,
-                    latency: began.elapsed() - held,
+                    latency: ended - began - held,
+                    is_in_time: ended <= until,
                     section: section.times,
                 });
                 work(other_work).await?;

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
+
 use crate::{
+    placement::Placement,
     section::Mode,
-    servers::Kind,
+    servers::{Kind, Servers},
     subjects::Subject::{self, *},
 };
 
@@ -26,8 +29,22 @@ pub(crate) struct Scenario {
     pub(crate) mode: fn(usize) -> Mode,
     pub(crate) section: Duration,
     pub(crate) other_work: Duration,
-    /// The factor by which its rounds are longer, so that each caller has many turns.
-    pub(crate) stretch: u32,
+    pub(crate) placement: Placement,
+    /// The time that is added to each reply of the server.
+    pub(crate) round_trip: Duration,
+}
+
+impl Scenario {
+    /// Returns the factor by which its rounds are longer. Clients that compete need many turns each, and those that poll need
+    /// time to spread their pauses.
+    pub(crate) const fn stretch(&self) -> u32 {
+        if self.is_contended && self.clients > 1 { 5 } else { 1 }
+    }
+
+    pub(crate) fn start_servers(&self) -> Result<Servers> {
+        let servers = Servers::start(self.server, self.nodes)?;
+        if self.round_trip.is_zero() { Ok(servers) } else { servers.at_distance(self.round_trip) }
+    }
 }
 
 /// Returns the scenario of one client whose callers have a key each.
@@ -44,7 +61,8 @@ fn own_keys(title: impl Into<String>, callers: usize, subjects: &[Subject]) -> S
         mode: |_| Mode::Exclusive,
         section: Duration::ZERO,
         other_work: Duration::ZERO,
-        stretch: 1,
+        placement: Placement::TwoCores,
+        round_trip: Duration::ZERO,
     }
 }
 
@@ -67,13 +85,34 @@ fn free_locks() -> Vec<Scenario> {
         server,
         ..own_keys(format!("A task alone, with {command}"), 1, &[Bare, Tairlock])
     };
+    let tasks = |place: &str, subjects: &[Subject]| {
+        own_keys(format!("64 tasks with a key each, {place}"), 64, subjects)
+    };
+    let round_trip = Duration::from_micros(500);
     vec![
         Scenario { chart: Some("alone"), ..own_keys("A task alone, with scripts", 1, &all) },
         native(Kind::Redis8, "DELEX"),
         native(Kind::Valkey, "DELIFEQ"),
         native(Kind::TairString, "CAD"),
         own_keys("A thread alone", 1, &blocking),
-        Scenario { chart: Some("keys"), ..own_keys("64 tasks with a key each", 64, &pipelined) },
+        Scenario {
+            round_trip,
+            ..own_keys("A task at a round trip of 0.5 ms", 1, &[Bare, Tairlock, Rslock])
+        },
+        Scenario { placement: Placement::OneCore, ..tasks("on the server's core", &pipelined) },
+        Scenario {
+            chart: Some("keys"),
+            placement: Placement::CoreEach,
+            ..tasks("on a core of their own", &pipelined)
+        },
+        tasks("on two worker threads", &pipelined),
+        Scenario { round_trip, ..tasks("at a round trip of 0.5 ms", &pipelined) },
+        Scenario { server: Kind::TairString, ..tasks("with CAD", &[Bare, Tairlock]) },
+        Scenario {
+            server: Kind::Cluster,
+            nodes: 3,
+            ..tasks("on a cluster of three", &[BareCluster, TairlockCluster])
+        },
         own_keys("64 threads with a key each, on 8 connections", 64, &blocking[..2]),
         Scenario {
             nodes: 3,
@@ -87,10 +126,10 @@ fn free_locks() -> Vec<Scenario> {
 fn busy_locks() -> Vec<Scenario> {
     let all = [&[Blpop, BareQueue][..], &LIBRARIES].concat();
     let (section, other_work) = (Duration::from_millis(1), Duration::from_millis(2));
-    let services = [3, 4, 8, 16].map(|clients| Scenario {
+    let services = [4, 16].map(|clients| Scenario {
         section,
         other_work,
-        chart: (clients == 8).then_some("services"),
+        chart: (clients == 16).then_some("services"),
         ..one_key(format!("{clients} services: 1 ms under the lock, 2 ms without"), clients, &all)
     });
     let tasks = [&[BareAlone][..], &LIBRARIES].concat();
@@ -111,7 +150,6 @@ fn several_holders() -> Vec<Scenario> {
         Scenario { mode: |_| Mode::Read, ..one_key("32 readers", 32, &readers) },
         Scenario {
             mode: mixed,
-            stretch: 5,
             ..one_key("32 readers that write every tenth time", 32, &readers[1..])
         },
         Scenario {
@@ -130,7 +168,6 @@ fn counters() -> Vec<Scenario> {
     let counter = |(title, clients, callers)| Scenario {
         server: Kind::TairString,
         clients,
-        stretch: if clients > 1 { 5 } else { 1 },
         chart: (clients > 1).then_some("counter"),
         ..one_key(format!("A counter and {title}"), callers, subjects(clients))
     };

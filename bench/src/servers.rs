@@ -1,8 +1,9 @@
 //! The server processes of a scenario, and the resources that they and this process use.
 
 use std::{
-    env,
+    env, fs,
     net::TcpListener,
+    path::PathBuf,
     process::{Child, Command, Stdio},
     thread,
     time::Duration,
@@ -11,6 +12,9 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use redis::InfoDict;
 use rustix::time::{ClockId, clock_gettime};
+use tairlock_core::key::slot::SLOTS;
+
+use crate::relay;
 
 /// A kind of server. Each has other commands for a lock.
 #[derive(Clone, Copy, PartialEq)]
@@ -19,12 +23,18 @@ pub(crate) enum Kind {
     Redis8,
     Valkey,
     TairString,
+    /// Primaries of Redis 7 with equal shares of the slots.
+    Cluster,
 }
 
-/// Independent servers on loopback, which end with this value.
+/// Servers on loopback, which end with this value.
+#[derive(Default)]
 pub(crate) struct Servers {
     pub(crate) urls: Vec<String>,
+    ports: Vec<u16>,
     processes: Vec<Child>,
+    /// The files in which the nodes of a cluster keep their state.
+    files: Vec<PathBuf>,
 }
 
 impl Servers {
@@ -32,29 +42,67 @@ impl Servers {
         let path =
             |name| env::var(name).with_context(|| format!("{name} is not set; use bench/run"));
         let program = path(match kind {
-            Kind::Redis7 | Kind::TairString => "TAIRLOCK_REDIS_SERVER",
+            Kind::Redis7 | Kind::TairString | Kind::Cluster => "TAIRLOCK_REDIS_SERVER",
             Kind::Redis8 => "TAIRLOCK_REDIS8_SERVER",
             Kind::Valkey => "TAIRLOCK_VALKEY_SERVER",
         })?;
-        let mut servers = Self { urls: Vec::new(), processes: Vec::new() };
+        let mut servers = Self::default();
         for _ in 0..count {
-            let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port().to_string();
-            let mut command = Command::new(&program);
-            command.args(["--bind", "127.0.0.1", "--port", &port, "--save", ""]);
+            let (port, mut command) = (free_port()?, Command::new(&program));
+            command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
             if kind == Kind::TairString {
                 command.arg("--loadmodule").arg(path("TAIRLOCK_TAIRSTRING_MODULE")?);
             }
-            let process = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-            servers.processes.push(process.with_context(|| format!("cannot start {program}"))?);
-            servers.urls.push(format!("redis://127.0.0.1:{port}/"));
-        }
-        for _ in 0..1_000 {
-            if Usage::now(&servers.urls).is_ok() {
-                return Ok(servers);
+            if kind == Kind::Cluster {
+                let file = env::temp_dir().join(format!("tairlock-bench-{port}.conf"));
+                command.args(["--cluster-enabled", "yes", "--cluster-config-file"]).arg(&file);
+                command.arg("--cluster-port").arg(free_port()?.to_string());
+                servers.files.push(file);
             }
-            thread::sleep(Duration::from_millis(10));
+            servers.spawn(command, port)?;
         }
-        bail!("{program} did not reply within 10 s")
+        if kind == Kind::Cluster {
+            servers.form_cluster()?;
+        }
+        Ok(servers)
+    }
+
+    /// Replaces the address of each server by that of a relay, which delays its replies by `round_trip`.
+    pub(crate) fn at_distance(mut self, round_trip: Duration) -> Result<Self> {
+        self.urls.clear();
+        for server_port in std::mem::take(&mut self.ports) {
+            let (port, mut command) = (free_port()?, Command::new(env::current_exe()?));
+            let job = relay::Job { port, server_port, round_trip };
+            command.arg("--relay").arg(serde_json::to_string(&job)?);
+            self.spawn(command, port)?;
+        }
+        Ok(self)
+    }
+
+    /// Starts a process, and waits until it serves `port`.
+    fn spawn(&mut self, mut command: Command, port: u16) -> Result<()> {
+        let process = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        let program = command.get_program().display();
+        self.processes.push(process.with_context(|| format!("cannot start {program}"))?);
+        let url = format!("redis://127.0.0.1:{port}/");
+        wait_until(|| info(&url).is_ok()).with_context(|| format!("{program} does not reply"))?;
+        self.urls.push(url);
+        self.ports.push(port);
+        Ok(())
+    }
+
+    fn form_cluster(&self) -> Result<()> {
+        let (_, bus): (String, u16) = query(&self.urls[0], "CONFIG GET cluster-port")?;
+        let share = slots_per_node(self.urls.len());
+        for (url, first) in self.urls.iter().zip((0..SLOTS).step_by(share.into())) {
+            let last = (first + share).min(SLOTS) - 1;
+            query::<()>(url, &format!("CLUSTER ADDSLOTSRANGE {first} {last}"))?;
+            query::<()>(url, &format!("CLUSTER MEET 127.0.0.1 {} {bus}", self.ports[0]))?;
+        }
+        let is_ready = |url: &String| {
+            query::<String>(url, "CLUSTER INFO").is_ok_and(|it| it.contains("cluster_state:ok"))
+        };
+        wait_until(|| self.urls.iter().all(is_ready)).context("the cluster does not form")
     }
 
     pub(crate) fn version(&self) -> Result<String> {
@@ -71,7 +119,27 @@ impl Drop for Servers {
         for process in &mut self.processes {
             _ = process.kill().and_then(|()| process.wait());
         }
+        self.files.iter().for_each(|file| _ = fs::remove_file(file));
     }
+}
+
+/// Returns the number of consecutive slots of each node of a cluster. The last one may have fewer.
+pub(crate) const fn slots_per_node(nodes: usize) -> u16 {
+    SLOTS.div_ceil(nodes as u16)
+}
+
+fn free_port() -> Result<u16> {
+    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
+}
+
+fn wait_until(is_so: impl Fn() -> bool) -> Result<()> {
+    for _ in 0..2_000 {
+        if is_so() {
+            return Ok(());
+        }
+        thread::sleep(Duration::from_millis(10));
+    }
+    bail!("20 s have passed")
 }
 
 /// Used resources. Times are in seconds.
@@ -107,7 +175,8 @@ impl Usage {
 }
 
 pub(crate) fn query<T: redis::FromRedisValue>(url: &str, command: &str) -> Result<T> {
-    Ok(redis::cmd(command).query(&mut redis::Client::open(url)?.get_connection()?)?)
+    let words: Vec<_> = command.split(' ').collect();
+    Ok(redis::Cmd::new().arg(words).query(&mut redis::Client::open(url)?.get_connection()?)?)
 }
 
 fn info(url: &str) -> Result<InfoDict> {

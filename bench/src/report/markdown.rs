@@ -27,8 +27,8 @@ const HELD: [Column<Held>; 7] = [
     ("", |held| held.subject.clone()),
     ("leases", |held| count(held.leases.into())),
     ("keys at the end", |held| count(held.kept.into())),
-    ("client, of a core", |held| format!("{:.1} %", held.client_cores * 100.0)),
-    ("server, of a core", |held| format!("{:.1} %", held.server_cores * 100.0)),
+    ("client CPU", |held| format!("{:.2} µs", held.client_cpu * 1e6)),
+    ("server CPU", |held| format!("{:.2} µs", held.server_cpu * 1e6)),
     ("reads/s", |held| count(held.reads_per_second)),
     ("bytes of a lease and its task", |held| count(held.bytes_per_lease as f64)),
 ];

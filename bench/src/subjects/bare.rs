@@ -9,9 +9,13 @@ use redis::{
     AsyncConnectionConfig, Cmd, IntoConnectionInfo as _, Value, aio::MultiplexedConnection, cmd,
     io::tcp::TcpSettings,
 };
+use tairlock_core::key::slot::slot;
 
 use super::{Client, POOL_SIZE};
-use crate::section::{Mode, PERMITS, Section};
+use crate::{
+    section::{Mode, PERMITS, Section},
+    servers::slots_per_node,
+};
 
 pub(super) const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 const ACQUIRE: &str = "return redis.call('SET',KEYS[1],ARGV[1],'NX','PX',ARGV[2])";
@@ -97,6 +101,24 @@ impl Client for Multiplexed {
         }
         section.run().await?;
         self.send(self.release.on(&[key]).arg(TOKEN)).await
+    }
+}
+
+/// A multiplexed connection to each node of a cluster whose slots never move.
+pub(super) struct Sharded(Vec<Multiplexed>);
+
+impl Sharded {
+    pub(super) async fn connect(urls: &[String], ttl: Duration) -> Result<Self> {
+        let nodes = urls.chunks(1).map(|url| Multiplexed::connect(url, ttl, true, false));
+        Ok(Self(try_join_all(nodes).await?))
+    }
+}
+
+#[async_trait]
+impl Client for Sharded {
+    async fn call(&self, key: &str, section: &mut Section) -> Result<()> {
+        let node = slot(key.as_bytes()) / slots_per_node(self.0.len());
+        self.0[usize::from(node)].call(key, section).await
     }
 }
 

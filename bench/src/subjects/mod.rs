@@ -43,11 +43,13 @@ pub(crate) enum Subject {
     BareNagle,
     BareBlocking,
     BarePipeline,
+    BareCluster,
     ScriptPair,
     Blpop,
     BareQueue,
     OwnScripts,
     Tairlock,
+    TairlockCluster,
     TairlockSync,
     Attribute,
     Rslock,
@@ -65,7 +67,7 @@ pub(crate) enum Subject {
 impl Subject {
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Self::Bare | Self::BareBlocking => "bare commands",
+            Self::Bare | Self::BareBlocking | Self::BareCluster => "bare commands",
             Self::BareAlone => "bare commands of one task",
             Self::BareNagle => "bare, without TCP_NODELAY",
             Self::BarePipeline => "a bare pipeline",
@@ -74,7 +76,7 @@ impl Subject {
             Self::Blpop => "BLPOP, without a lease",
             Self::BareQueue => "a bare queue",
             Self::OwnScripts => "a bare client of our scripts",
-            Self::Tairlock | Self::Update => "tairlock",
+            Self::Tairlock | Self::TairlockCluster | Self::Update => "tairlock",
             Self::TairlockSync => "tairlock-sync",
             Self::Attribute => "tairlock, attribute",
             Self::Rslock => "rslock",
@@ -93,7 +95,7 @@ impl Subject {
         matches!(self, Self::BareBlocking | Self::TairlockSync | Self::Redlock)
     }
 
-    /// Connects to one server or to a quorum. Without a server, tairlock runs in memory.
+    /// Connects to one server, a cluster or a quorum. Without a server, tairlock runs in memory.
     pub(crate) async fn connect(self, urls: &[String], ttl: Duration) -> Result<Arc<dyn Client>> {
         Ok(match self {
             Self::Bare | Self::BareAlone | Self::BareNagle | Self::ScriptPair => {
@@ -101,12 +103,16 @@ impl Subject {
                 Arc::new(bare::Multiplexed::connect(urls, ttl, nodelay, is_scripted).await?)
             }
             Self::BareBlocking => Arc::new(bare::Pooled::connect(urls, ttl).await?),
+            Self::BareCluster => Arc::new(bare::Sharded::connect(urls, ttl).await?),
             Self::BarePipeline => Arc::new(batching::Pipelined::connect(&urls[0], ttl).await?),
             Self::SharedWrite => Arc::new(batching::SharedWrite::connect(&urls[0]).await?),
             Self::Blpop => Arc::new(bare::Blpop(bare::connect(&urls[0], true).await?)),
             Self::BareQueue => Arc::new(queue::Queue::connect(&urls[0], ttl).await?),
             Self::OwnScripts => Arc::new(queue::OwnScripts::connect(&urls[0], ttl).await?),
             Self::Tairlock => Arc::new(own::Guards(own::connect(urls).await?, ttl)),
+            Self::TairlockCluster => {
+                Arc::new(own::Guards(tairlock::Client::builder().cluster(urls).build().await?, ttl))
+            }
             Self::TairlockSync => Arc::new(own::Blocking::connect(urls, ttl)?),
             Self::Attribute => Arc::new(own::Attribute(own::connect(urls).await?)),
             Self::Update => Arc::new(own::Updates(own::connect(urls).await?)),

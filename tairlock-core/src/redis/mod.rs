@@ -48,7 +48,8 @@ pub fn pipeline(batch: &Batch) -> Pipeline {
 }
 
 /// Converts one command.
-fn command(command: &Command) -> Cmd {
+#[must_use]
+pub fn command(command: &Command) -> Cmd {
     let mut cmd = Cmd::with_capacity(command.args().len(), command.size());
     for arg in command.args() {
         cmd.write_arg(arg);
