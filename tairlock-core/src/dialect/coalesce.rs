@@ -91,7 +91,13 @@ pub fn coalesce(batch: Batch) -> (Batch, Coalesced) {
         call.places().for_each(|at| places[at] = None);
         places[call.members[0]] = Some(command);
     }
-    (places.into_iter().flatten().collect(), coalesced)
+    (without_gaps(places), coalesced)
+}
+
+fn without_gaps<T>(places: Vec<Option<T>>) -> Vec<T> {
+    let mut items = Vec::with_capacity(places.len());
+    items.extend(places.into_iter().flatten());
+    items
 }
 
 /// Returns the calls with several members.
@@ -115,7 +121,7 @@ fn find_calls(batch: &[Command]) -> Vec<Call> {
             let has_room = |call: &&mut Call| call.kind == kind && call.members.len() < MAX_MEMBERS;
             match calls.iter_mut().find(has_room) {
                 Some(call) => call.members.push(at),
-                None => calls.push(Call { kind, members: vec![at] }),
+                None => calls.push(Call::new(kind, at, last)),
             }
         }
         at += kind.commands();
@@ -143,11 +149,18 @@ impl Coalesced {
                 None => expanded[at] = Some(reply),
             }
         }
-        expanded.into_iter().flatten().collect()
+        without_gaps(expanded)
     }
 }
 
 impl Call {
+    /// Begins a call with the member at `first`. Others may follow up to `last`.
+    fn new(kind: Coalescible, first: usize, last: usize) -> Self {
+        let mut members = Vec::with_capacity((last - first) / kind.commands() + 1);
+        members.push(first);
+        Self { kind, members }
+    }
+
     /// Returns the places of all commands that the call replaces.
     fn places(&self) -> impl Iterator<Item = usize> {
         self.members.iter().flat_map(|&at| at..at + self.kind.commands())

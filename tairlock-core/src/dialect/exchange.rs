@@ -257,9 +257,13 @@ impl<'a> Exchange<'a> {
         }
         let mut replies = replies.into_iter();
         for sub in self.subs.iter_mut().filter(|sub| sub.result.is_none()).take(MAX_KEYS) {
-            let behind = sub.size() - 1;
             let Some(reply) = replies.next() else { break };
-            sub.on_reply(reply, replies.by_ref().take(behind).collect(), self.capabilities);
+            let behind = replies.by_ref().take(sub.trailing()).collect();
+            if let Queue::Checked { exists } = &mut sub.queue {
+                // An error means that the user has no queues.
+                *exists = matches!(replies.next(), Some(Reply::Int(1)));
+            }
+            sub.on_reply(reply, behind, self.capabilities);
             sub.rounds += 1;
             if sub.rounds == MAX_ROUNDS && sub.result.is_none() {
                 let text = "the server's replies contradict each other; try again";
@@ -290,7 +294,11 @@ impl SubExchange {
     /// Returns the number of commands that it has in the batch.
     fn size(&self) -> usize {
         let checks_queue = matches!(self.queue, Queue::Checked { .. });
-        1 + self.encoding.encode_trailing(&self.params).len() + usize::from(checks_queue)
+        1 + self.trailing() + usize::from(checks_queue)
+    }
+
+    fn trailing(&self) -> usize {
+        self.encoding.encode_trailing(&self.params).len()
     }
 
     fn coalescible(&self) -> Option<Coalescible> {
@@ -299,14 +307,10 @@ impl SubExchange {
         (checks_queue == (kind == Coalescible::Release)).then_some(kind)
     }
 
-    fn on_reply(&mut self, reply: Reply, mut behind: Vec<Reply>, capabilities: &Capabilities) {
+    fn on_reply(&mut self, reply: Reply, behind: Vec<Reply>, capabilities: &Capabilities) {
         if matches!(reply, Reply::Unsettled) {
             self.call = CallForm::AloneAgain;
             return;
-        }
-        if let Queue::Checked { exists } = &mut self.queue {
-            // An error means that the user has no queues.
-            *exists = matches!(behind.pop(), Some(Reply::Int(1)));
         }
         match self.encoding.decode_all(&self.params, reply, behind) {
             Decoded::Response(response) => self.on_response(response, capabilities),

@@ -36,8 +36,8 @@ impl LuaScript {
     /// Returns the command that runs the script. The caller appends `count` keys, and then the arguments.
     pub(super) fn without_keys(&'static self, form: Form, count: usize) -> Command {
         let command = match form {
-            Form::Digest => Command::new("EVALSHA").arg(self.digest.as_str()),
-            Form::Inline => Command::new("EVAL").arg(self.source),
+            Form::Digest => Command::for_keys("EVALSHA", count).arg(self.digest.as_str()),
+            Form::Inline => Command::for_keys("EVAL", count).arg(self.source),
         };
         command.arg(count as u64)
     }

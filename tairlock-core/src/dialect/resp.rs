@@ -30,8 +30,13 @@ impl Command {
     /// Creates the command `name` without arguments.
     #[must_use]
     pub fn new(name: &'static str) -> Self {
-        // The scripts of the queue fit, and then need one allocation.
-        Self { bytes: Vec::with_capacity(768), count: 0, coalescible: None }.arg(name)
+        Self::for_keys(name, 1)
+    }
+
+    /// As [`Command::new`], with room for the usual arguments of so many keys.
+    pub(super) fn for_keys(name: &'static str, keys: usize) -> Self {
+        let bytes = Vec::with_capacity(128 * (keys + 1));
+        Self { bytes, count: 0, coalescible: None }.arg(name)
     }
 
     /// Appends an argument.

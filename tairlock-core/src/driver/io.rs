@@ -42,6 +42,11 @@ pub trait Io: Debug + Send + Sync {
     /// Sleeps until `at` on the clock of the process.
     fn sleep_until(&self, at: Timestamp) -> Sleep;
 
+    /// Sleeps for `time`. A driver whose timers take a duration need not read the clock.
+    fn sleep(&self, time: Duration) -> Sleep {
+        self.sleep_until(time::now() + time)
+    }
+
     /// Runs a short task where no code of the program can delay it.
     fn spawn_background(&self, task: BoxFuture<'static, ()>);
 
@@ -80,7 +85,7 @@ pub async fn timeout<F: Future>(io: &dyn Io, limit: Duration, future: F) -> Opti
     poll_fn(|cx| match future.as_mut().poll(cx) {
         Poll::Ready(output) => Poll::Ready(Some(output)),
         Poll::Pending => {
-            let sleep = sleep.get_or_insert_with(|| io.sleep_until(time::now() + limit));
+            let sleep = sleep.get_or_insert_with(|| io.sleep(limit));
             sleep.as_mut().poll(cx).map(|()| None)
         }
     })

@@ -7,7 +7,7 @@ use std::{
     collections::VecDeque,
     io,
     pin::pin,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use event_listener::Event;
@@ -76,6 +76,12 @@ struct Request {
     reply_to: oneshot::Sender<RedisResult<Vec<Reply>>>,
 }
 
+/// The way of a batch to the connection.
+enum Admission<'a> {
+    Direct(Batch, Direct<'a>),
+    Queued(oneshot::Receiver<RedisResult<Vec<Reply>>>),
+}
+
 impl AutoPipeline {
     pub(super) fn new(raw: RawConnection, gathers: bool) -> Self {
         let shared = Shared { raw, queue: Mutex::default(), closed: Event::new() };
@@ -93,13 +99,10 @@ impl AutoPipeline {
         let Some(runtime) = Runtime::current() else {
             return shared.raw.send_batch(batch).await;
         };
-        if let Some(in_flight) = shared.start_direct(batch.len(), self.gathers) {
-            let _direct = Direct(shared, Some(in_flight));
-            return shared.raw.send_batch(batch).await;
+        match shared.admit(batch, self.gathers, runtime) {
+            Admission::Direct(batch, _direct) => shared.raw.send_batch(batch).await,
+            Admission::Queued(replied) => replied.await.unwrap_or_else(|_| Err(given_up())),
         }
-        let (reply_to, replied) = oneshot::channel();
-        shared.enqueue(Request { batch, reply_to }, runtime);
-        replied.await.unwrap_or_else(|_| Err(given_up()))
     }
 }
 
@@ -110,23 +113,23 @@ impl Drop for AutoPipeline {
 }
 
 impl Shared {
-    /// Returns the permission to send past the queue, if that is empty. With `gathers`, the caller must be the only one.
-    fn start_direct(&self, commands: usize, gathers: bool) -> Option<InFlight<'_>> {
+    /// Queues `batch`, or lets it go past the queue if that is empty. With `gathers`, its caller must then be the only one.
+    fn admit(self: &Arc<Self>, batch: Batch, gathers: bool, runtime: Runtime) -> Admission<'_> {
         let mut queue = lock_ignoring_poison(&self.queue);
         let is_first = queue.requests.is_empty() && !queue.is_scheduled;
         let is_alone = queue.in_flight == 0 && !queue.is_shared;
-        (is_first && (is_alone || !gathers) && queue.has_room_for(commands))
-            .then(|| InFlight::start(self, &mut queue, commands))
-    }
-
-    fn enqueue(self: &Arc<Self>, request: Request, runtime: Runtime) {
-        lock_ignoring_poison(&self.queue).requests.push_back(request);
-        self.schedule(runtime);
+        if is_first && (is_alone || !gathers) && queue.has_room_for(batch.len()) {
+            let in_flight = InFlight::start(self, &mut queue, batch.len());
+            return Admission::Direct(batch, Direct(self, Some(in_flight)));
+        }
+        let (reply_to, replied) = oneshot::channel();
+        queue.requests.push_back(Request { batch, reply_to });
+        self.schedule(queue, runtime);
+        Admission::Queued(replied)
     }
 
     /// Has a task send the first requests, unless one is about to, or too much is under way.
-    fn schedule(self: &Arc<Self>, runtime: Runtime) {
-        let mut queue = lock_ignoring_poison(&self.queue);
+    fn schedule(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue>, runtime: Runtime) {
         let fits =
             queue.requests.front().is_some_and(|first| queue.has_room_for(first.batch.len()));
         if queue.is_scheduled || !fits || queue.in_flight >= MAX_IN_FLIGHT {
@@ -143,7 +146,7 @@ impl Shared {
 
     /// Takes the first requests whose callers still wait, up to the limits.
     fn take_requests(&self) -> (Vec<Request>, InFlight<'_>) {
-        let (mut taken, mut commands, mut bytes) = (Vec::new(), 0, 0);
+        let (mut taken, mut commands, mut bytes) = (Vec::with_capacity(MAX_COMMANDS), 0, 0);
         let mut queue = lock_ignoring_poison(&self.queue);
         while let Some(request) = queue.requests.pop_front() {
             let with_request = commands + request.batch.len();
@@ -191,8 +194,11 @@ struct Direct<'a>(&'a Arc<Shared>, Option<InFlight<'a>>);
 impl Drop for Direct<'_> {
     fn drop(&mut self) {
         drop(self.1.take());
-        if let Some(runtime) = Runtime::current() {
-            self.0.schedule(runtime);
+        let queue = lock_ignoring_poison(&self.0.queue);
+        if !queue.requests.is_empty()
+            && let Some(runtime) = Runtime::current()
+        {
+            self.0.schedule(queue, runtime);
         }
     }
 }
@@ -212,7 +218,8 @@ impl Flush {
         // The listener comes first, so that no end is missed.
         let closed = shared.closed.listen();
         let (requests, in_flight) = shared.take_requests();
-        let (mut batch, mut callers) = (Batch::new(), Vec::with_capacity(requests.len()));
+        let (mut batch, mut callers) =
+            (Batch::with_capacity(in_flight.commands), Vec::with_capacity(requests.len()));
         for request in requests {
             callers.push((request.batch.len(), request.reply_to));
             batch.extend(request.batch);
@@ -222,7 +229,7 @@ impl Flush {
         // From the first poll on, it is ahead of all that is sent later.
         let replied = poll_immediate(&mut sending).await;
         drop(self);
-        shared.schedule(runtime);
+        shared.schedule(lock_ignoring_poison(&shared.queue), runtime);
         let replied = match replied {
             Some(replied) => replied,
             None => match select(sending, closed).await {
@@ -232,7 +239,7 @@ impl Flush {
         };
         distribute(replied.map(|replies| coalesced.expand(replies)), callers);
         drop(in_flight);
-        shared.schedule(runtime);
+        shared.schedule(lock_ignoring_poison(&shared.queue), runtime);
     }
 }
 

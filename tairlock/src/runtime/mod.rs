@@ -23,6 +23,9 @@ use crate::{BackendError, BackendErrorKind};
 /// The name of the thread that runs background tasks.
 const BACKGROUND_THREAD: &str = "tairlock-lease";
 
+/// A longer time may stand for "never", which the clock of a runtime cannot express.
+const LONGEST_TIMER: Duration = Duration::from_secs(86_400);
+
 /// The timers and tasks of the runtime that a future is polled in.
 #[derive(Debug)]
 pub(crate) struct AsyncIo;
@@ -47,6 +50,13 @@ impl Io for AsyncIo {
             #[cfg(feature = "tokio")]
             None if at != Timestamp::NEVER => tokio::sleep(at.since(time::now())),
             None => Box::pin(std::future::pending()),
+        }
+    }
+
+    fn sleep(&self, time: Duration) -> Sleep {
+        match Runtime::current() {
+            Some(runtime) if time < LONGEST_TIMER => runtime.sleep(time),
+            _ => self.sleep_until(time::now() + time),
         }
     }
 
