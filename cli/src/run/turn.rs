@@ -1,10 +1,8 @@
 //! [`Turn`]: the right to run the command, which is the lock and, with `--once`, the record of the run.
 
-use std::time::Duration;
-
 use tairlock::{
     __private::{Run, Start},
-    Client, Codec, Error, Lock, LockGuard, Once,
+    Client, Codec, Error, Expiry, Lock, LockGuard, Once,
 };
 use tairlock_core::once::{OnceRecord, RECORD_SUFFIX};
 
@@ -18,9 +16,6 @@ use crate::{
 /// The result of a command is that it has succeeded. It is stored as JSON stores `()`, so a program can share the key.
 const SUCCESS: Codec<()> = Codec::new("a success", |()| Ok(b"null".to_vec()), |_| Ok(()));
 
-/// The longest time that the library keeps a result. It stands for `forever`.
-const LONGEST_KEEP: Duration = Duration::from_secs(36_525 * 86_400);
-
 /// The right to run the command.
 #[derive(Debug)]
 pub(super) enum Turn<'a> {
@@ -32,7 +27,8 @@ pub(super) enum Turn<'a> {
 pub(super) fn once(arguments: &RunArguments, client: &Client) -> Option<Once<()>> {
     arguments.once.then(|| {
         let once = client.once_with(arguments.key.as_encoded_bytes(), SUCCESS);
-        once.keep(arguments.keep.min(LONGEST_KEEP)).rerun_unknown(arguments.rerun_unknown)
+        // The longest time stands for `forever`.
+        once.keep(arguments.keep.min(Expiry::LONGEST)).rerun_unknown(arguments.rerun_unknown)
     })
 }
 

@@ -1,5 +1,7 @@
 //! [`Exchange`]: one operation on one connection, through as many round trips as its encodings need.
 
+use std::time::Duration;
+
 use super::{
     Batch, Capabilities, Coalescible, Decoded, Encoding, OpArgs, OpKind, OpParams, Reply, asking,
     hints, inspect, permits, queue, waiters,
@@ -17,6 +19,10 @@ const MAX_ROUNDS: u8 = 8;
 /// The largest number of keys in one round trip. Tair's proxy refuses a connection's requests beyond 1,000 pending ones, and
 /// a key takes up to three commands.
 const MAX_KEYS: usize = 200;
+
+/// The number of round trips that must fit into the timeout of an operation that is coalesced: the call, the request by itself, that
+/// again with the script's text, and one to spare.
+const COALESCED_ROUND_TRIPS: u32 = 4;
 
 /// The token of a *leave* that only serves the queue. No lock holds it.
 const NOBODY: &str = "tairlock:nobody";
@@ -39,6 +45,8 @@ pub struct Exchange<'a> {
 enum ReplyShape {
     One,
     Many,
+    /// Many, of which those that are known stand if a later round trip fails.
+    Independent,
 }
 
 /// The part of an exchange that concerns one key.
@@ -84,7 +92,6 @@ impl<'a> Exchange<'a> {
     /// Begins `op` with the encodings of `capabilities`.
     #[must_use]
     pub fn new(op: &Op, capabilities: &'a Capabilities) -> Self {
-        let coalesces = capabilities.coalesces();
         let sub = |kind: OpKind, key: &crate::Key, args| {
             let index = capabilities.index(kind);
             let params = OpParams { key: key.clone(), args };
@@ -99,7 +106,7 @@ impl<'a> Exchange<'a> {
                     OpKind::Release | OpKind::ForceRelease => Queue::Checked { exists: false },
                     _ => Queue::Ignored,
                 },
-                call: if coalesces { CallForm::Coalescible } else { CallForm::Alone },
+                call: CallForm::Alone,
                 rounds: 0,
                 refused: None,
                 result: None,
@@ -159,7 +166,7 @@ impl<'a> Exchange<'a> {
             Op::Resize { key, permits } => (OpKind::ResizePermits, key, OpArgs::Permits(*permits)),
             Op::RenewBatch(renewals) => {
                 let subs = renewals.iter().map(renew).collect();
-                return Self::of(capabilities, subs, ReplyShape::Many);
+                return Self::of(capabilities, subs, ReplyShape::Independent);
             }
             Op::InspectBatch(keys) => {
                 // A connection that tracks keys leads to one server, so plain commands read the primary.
@@ -185,7 +192,7 @@ impl<'a> Exchange<'a> {
             }
             Op::AcquireBatch(ops) | Op::ReleaseBatch(ops) => {
                 let subs = ops.iter().flat_map(|op| Self::new(op, capabilities).subs);
-                return Self::of(capabilities, subs.collect(), ReplyShape::Many);
+                return Self::of(capabilities, subs.collect(), ReplyShape::Independent);
             }
             // A driver runs each step of a confirmed operation as an exchange. One exchange would not confirm the
             // grant.
@@ -215,6 +222,18 @@ impl<'a> Exchange<'a> {
     #[must_use]
     pub const fn send_asking(mut self, send_asking: bool) -> Self {
         self.send_asking = send_asking;
+        self
+    }
+
+    /// Lets releases and renewals be [coalesced](super::coalesce), if the server takes that, and `timeout` leaves time to ask again
+    /// about a lock that is lost. Otherwise that request would time out, and cost the other leases their connection.
+    #[must_use]
+    pub fn coalescing(mut self, timeout: Duration, round_trip: Duration) -> Self {
+        if self.capabilities.coalesces()
+            && round_trip.saturating_mul(COALESCED_ROUND_TRIPS) <= timeout
+        {
+            self.subs.iter_mut().for_each(|sub| sub.call = CallForm::Coalescible);
+        }
         self
     }
 
@@ -279,9 +298,26 @@ impl<'a> Exchange<'a> {
             result => result,
         });
         match self.shape {
-            ReplyShape::Many => Some(Ok(Response::Batch(results.collect()))),
+            ReplyShape::Many | ReplyShape::Independent => {
+                Some(Ok(Response::Batch(results.collect())))
+            }
             ReplyShape::One => results.next(),
         }
+    }
+
+    /// Ends the operation, whose last batch got no replies. Locks whose responses came earlier keep them.
+    ///
+    /// # Errors
+    /// `error`, unless the operation has such locks.
+    pub fn on_failure(&mut self, error: BackendError) -> Result<Response, BackendError> {
+        let has_results = self.subs.iter().any(|sub| sub.result.is_some());
+        if !has_results || !matches!(self.shape, ReplyShape::Independent) {
+            return Err(error);
+        }
+        for sub in &mut self.subs {
+            sub.result.get_or_insert_with(|| Err(error.clone()));
+        }
+        self.on_replies(Vec::new()).unwrap_or(Err(error))
     }
 
     /// Returns the parts that the next batch is for.

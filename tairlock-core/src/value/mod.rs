@@ -79,8 +79,8 @@ impl From<Duration> for Expiry {
 }
 
 impl Expiry {
-    /// 100 years as `100y` counts them.
-    const LONGEST: Duration = Duration::from_secs(36_525 * 24 * 60 * 60);
+    /// The longest time after which a value can expire: 100 years of 365.25 days.
+    pub const LONGEST: Duration = Duration::from_secs(36_525 * 24 * 60 * 60);
 
     /// Rounds down to whole milliseconds, and checks the range.
     ///

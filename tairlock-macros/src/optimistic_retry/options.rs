@@ -33,8 +33,7 @@ option_table! {
 const TIMEOUT: DurationRange =
     DurationRange { option: "timeout", millis: 1..=u64::MAX, range: "1 ms or longer" };
 
-const EXPIRE: DurationRange =
-    DurationRange { option: "expire", millis: 1..=36_525 * 86_400_000, range: "1 ms to 100 years" };
+const EXPIRE: DurationRange = DurationRange::of_expiry("expire");
 
 /// `keys`: the keys of several values, in the order of their parameters.
 pub(crate) struct Keys(pub(crate) Vec<Key>);

@@ -33,8 +33,7 @@ option_table! {
     "crate"   krate:   Crate,   "crate = my_crate::tairlock",    ["crate_path", "path"];
 }
 
-const KEEP: DurationRange =
-    DurationRange { option: "keep", millis: 1..=36_525 * 86_400_000, range: "1 ms to 100 years" };
+const KEEP: DurationRange = DurationRange::of_expiry("keep");
 
 /// `keep`: a setter.
 pub(crate) struct Keep(Time);

@@ -24,6 +24,13 @@ pub(crate) struct DurationRange {
     pub(crate) range: &'static str,
 }
 
+impl DurationRange {
+    /// Returns the range of an option that says how long a value is stored.
+    pub(crate) const fn of_expiry(option: &'static str) -> Self {
+        Self { option, millis: 1..=36_525 * 86_400_000, range: "1 ms to 100 years" }
+    }
+}
+
 pub(crate) const TTL: DurationRange =
     DurationRange { option: "ttl", millis: 10..=24 * 86_400_000, range: "10 ms to 24 days" };
 

@@ -21,6 +21,8 @@ for_each_driver!(
     refused_call_is_made_once,
     misrouted_call_loses_no_release,
     lost_reply_is_no_expiry,
+    lost_second_request_costs_one_outcome,
+    lost_lock_at_a_distance_costs_no_other_lease,
 );
 
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
@@ -121,4 +123,34 @@ fn lost_reply_is_no_expiry(driver: &dyn Driver) {
     proxy.once("EVAL", Fault::SwallowAndCut);
     assert_eq!(guards.release().expect("outcomes"), [ReleaseOutcome::Unknown; 4]);
     assert_eq!(stored_keys(&server), [""; 0]);
+}
+
+fn lost_second_request_costs_one_outcome(driver: &dyn Driver) {
+    let (server, proxy, client) = proxied(driver, "~*");
+    let guards = take_all(&*client, 600_000);
+    run(&server, &["DEL", "a"]);
+    proxy.once("EVALSHA", Fault::SwallowAndCut);
+    let outcomes = guards.release().expect("outcomes");
+    assert_eq!(outcomes[0], ReleaseOutcome::Unknown);
+    assert_eq!(outcomes[1..], [ReleaseOutcome::Released; 3]);
+}
+
+/// A renewal has a third of the TTL for its reply, which is less than two round trips.
+fn lost_lock_at_a_distance_costs_no_other_lease(driver: &dyn Driver) {
+    let (server, proxy, client) = proxied(driver, "~*");
+    let ttl = scaled_ms(6_000);
+    let guards = take_all(&*client, ttl);
+    let leases: Vec<_> = guards.leases().iter().collect();
+    // The server has the script of a single renewal, and the client has a connection for it.
+    let single = take(&*client, &LockOptions::new("single").ttl(ttl));
+    single.extend(Duration::from_millis(ttl)).expect("an extension");
+    drop(single);
+    proxy.delay(Duration::from_millis(ttl / 5));
+    await_renewal(leases[3]);
+    run(&server, &["DEL", "a"]);
+    wait_until("the loss", || !leases[0].is_held());
+    assert_eq!(leases[0].state(), LeaseState::Lost(LossReason::KeyMissing));
+    leases[1..].iter().for_each(|lease| assert!(lease.is_held(), "{lease:?}"));
+    await_renewal(leases[3]);
+    proxy.heal();
 }

@@ -1,10 +1,14 @@
 //! Which commands share a call, and what each caller makes of its reply.
 
+use std::time::Duration;
+
 use crate::{
     BackendError, BackendErrorKind, Key, Token, Ttl,
     dialect::{Batch, Capabilities, Coalesced, Exchange, OpKind, Reply, coalesce},
     op::{Op, Renewal, Response},
 };
+
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 type Outcome = Option<Result<Response, BackendError>>;
 
@@ -44,7 +48,8 @@ struct Pipeline<'a> {
 
 impl<'a> Pipeline<'a> {
     fn send(ops: &[Op], capabilities: &'a Capabilities) -> Self {
-        let exchanges: Vec<_> = ops.iter().map(|op| Exchange::new(op, capabilities)).collect();
+        let begin = |op| Exchange::new(op, capabilities).coalescing(TIMEOUT, TIMEOUT / 4);
+        let exchanges: Vec<_> = ops.iter().map(begin).collect();
         let (sent, coalesced) = coalesce(exchanges.iter().flat_map(Exchange::next_batch).collect());
         Self { exchanges, sent, coalesced }
     }
@@ -140,4 +145,22 @@ fn unknown_outcome_is_that_of_every_member() {
             assert!(matches!(&outcome, Some(Err(error)) if error.is_ambiguous()), "{outcome:?}");
         }
     }
+}
+
+#[test]
+fn nothing_is_coalesced_without_time_to_ask_again() {
+    let (capabilities, op) = (plain_server(), Op::ReleaseBatch(vec![release("a"), release("b")]));
+    let exchange = Exchange::new(&op, &capabilities).coalescing(TIMEOUT, TIMEOUT / 3);
+    assert_eq!(coalesce(exchange.next_batch()).0.len(), 4);
+}
+
+#[test]
+fn failure_of_the_second_request_leaves_the_successes() {
+    let timeout = BackendError::ambiguous(BackendErrorKind::Timeout, "no reply");
+    let (capabilities, op) = (plain_server(), Op::ReleaseBatch(vec![release("a"), release("b")]));
+    let mut pipeline = Pipeline::send(&[op], &capabilities);
+    assert_eq!(pipeline.exchanges[0].on_failure(timeout.clone()), Err(timeout.clone()));
+    assert_eq!(pipeline.reply(vec![digits("01")]), [None]);
+    let expected = Response::Batch(vec![Err(timeout.clone()), Ok(Response::Released)]);
+    assert_eq!(pipeline.exchanges[0].on_failure(timeout), Ok(expected));
 }

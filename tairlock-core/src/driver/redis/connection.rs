@@ -4,7 +4,7 @@ use std::{
     fmt,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -42,6 +42,8 @@ pub struct RedisConnection {
     generation: Generation,
     opened_at: Timestamp,
     last_reply: Mutex<Timestamp>,
+    /// The time that the last reply took, in nanoseconds.
+    round_trip: AtomicU64,
     is_closed: AtomicBool,
     /// The credentials of the last login, if they expire.
     login: Option<Mutex<Issued>>,
@@ -72,6 +74,7 @@ impl RedisConnection {
             generation,
             opened_at: time::now(),
             last_reply: Mutex::new(time::now()),
+            round_trip: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
             login: issued.filter(Issued::expires).map(Mutex::new),
             server_id: None,
@@ -214,12 +217,14 @@ impl RedisConnection {
         batch: Batch,
         deadline: Timestamp,
     ) -> Result<Vec<Reply>, BackendError> {
-        self.send_within(batch, deadline.since(time::now())).await
+        let now = time::now();
+        self.send_within(batch, now, deadline.since(now)).await
     }
 
     async fn send_within(
         &self,
         batch: Batch,
+        now: Timestamp,
         timeout: Duration,
     ) -> Result<Vec<Reply>, BackendError> {
         if batch.is_empty() {
@@ -228,7 +233,12 @@ impl RedisConnection {
         let (batch, coalesced) = dialect::coalesce(batch);
         let replies = self.wire.send(batch, timeout).await;
         match &replies {
-            Ok(_) => *lock(&self.last_reply) = time::now(),
+            Ok(_) => {
+                let replied = time::now();
+                *lock(&self.last_reply) = replied;
+                let nanos = u64::try_from(replied.since(now).as_nanos()).unwrap_or(u64::MAX);
+                self.round_trip.store(nanos, Ordering::Relaxed);
+            }
             Err(error) => {
                 self.endpoint.distrust(self.last_reply());
                 if self.wire.is_broken() {
@@ -296,17 +306,27 @@ impl RedisConnection {
         ask: bool,
         timeout: Duration,
     ) -> Result<Response, BackendError> {
-        let began = time::now();
-        let mut remaining = self.prepare(|idle| op.needs_check(idle), began, timeout).await?;
-        let mut exchange = Exchange::new(op, &self.capabilities).send_asking(ask);
+        let mut now = time::now();
+        let deadline = now + timeout;
+        let mut remaining = self.prepare(|idle| op.needs_check(idle), now, timeout).await?;
+        let mut exchange = self.begin(op, ask, remaining);
         loop {
-            let replies = self.send_within(exchange.next_batch(), remaining).await?;
-            if let Some(response) = exchange.on_replies(replies) {
+            let response = match self.send_within(exchange.next_batch(), now, remaining).await {
+                Ok(replies) => exchange.on_replies(replies),
+                Err(error) => Some(Ok(exchange.on_failure(error)?)),
+            };
+            if let Some(response) = response {
                 self.on_response(&response);
                 return self.conclude(response);
             }
-            remaining = (began + timeout).since(time::now());
+            now = time::now();
+            remaining = deadline.since(now);
         }
+    }
+
+    fn begin(&self, op: &Op, ask: bool, timeout: Duration) -> Exchange<'_> {
+        let round_trip = Duration::from_nanos(self.round_trip.load(Ordering::Relaxed));
+        Exchange::new(op, &self.capabilities).send_asking(ask).coalescing(timeout, round_trip)
     }
 
     /// Executes `ops`, each with or without `ASKING`, in shared round trips. Returns their responses, for
@@ -316,8 +336,7 @@ impl RedisConnection {
         ops: &[(&Op, bool)],
         timeout: Duration,
     ) -> Vec<Result<Response, BackendError>> {
-        let begin =
-            |&(op, ask): &(&Op, bool)| Exchange::new(op, &self.capabilities).send_asking(ask);
+        let begin = |&(op, ask): &(&Op, bool)| self.begin(op, ask, timeout);
         let mut open: Vec<_> = ops.iter().map(begin).enumerate().collect();
         let (deadline, mut done) = (time::now() + timeout, Vec::with_capacity(ops.len()));
         while !open.is_empty() {
@@ -336,7 +355,10 @@ impl RedisConnection {
                         false
                     });
                 }
-                Err(error) => done.extend(open.drain(..).map(|(at, _)| (at, Err(error.clone())))),
+                Err(error) => {
+                    let fail = |(at, mut it): (_, Exchange<'_>)| (at, it.on_failure(error.clone()));
+                    done.extend(open.drain(..).map(fail));
+                }
             }
         }
         done.sort_unstable_by_key(|(at, _)| *at);
@@ -408,8 +430,9 @@ impl Connection for RedisConnection {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Vec<Reply>, BackendError>> {
         Box::pin(async move {
-            let remaining = self.prepare(|_| false, time::now(), timeout).await?;
-            let replies = self.send_within(batch, remaining).await?;
+            let now = time::now();
+            let remaining = self.prepare(|_| false, now, timeout).await?;
+            let replies = self.send_within(batch, now, remaining).await?;
             if matches!(replies.first(), Some(Reply::Error(it)) if self.endpoint.login.may_cure(it))
             {
                 self.close();
