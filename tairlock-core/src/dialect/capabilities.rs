@@ -129,6 +129,8 @@ pub struct Capabilities {
     assumes_proxy: bool,
     /// Whether one script call may have the keys of several locks, unless the server is a proxy.
     coalesces: AtomicBool,
+    /// Whether the user was refused the key of a queue.
+    is_queue_denied: AtomicBool,
 }
 
 impl Default for Capabilities {
@@ -139,6 +141,7 @@ impl Default for Capabilities {
             denied: AtomicU32::new(0),
             assumes_proxy: false,
             coalesces: AtomicBool::new(false),
+            is_queue_denied: AtomicBool::new(false),
         }
     }
 }
@@ -196,6 +199,15 @@ impl Capabilities {
 
     pub(super) fn coalesces(&self) -> bool {
         self.coalesces.load(Ordering::Relaxed) && !self.is_proxy()
+    }
+
+    /// Records that the user has no access to queues. Releases then look at none: each refusal would be an entry in `ACL LOG`.
+    pub(super) fn deny_queues(&self) {
+        self.is_queue_denied.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_queue_denied(&self) -> bool {
+        self.is_queue_denied.load(Ordering::Relaxed)
     }
 
     /// Returns whether the server is known to support no encoding of `kind`.

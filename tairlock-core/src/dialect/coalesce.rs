@@ -26,8 +26,10 @@ const QUEUE: usize = 1;
 /// A kind of script call that can be coalesced with others of its kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coalescible {
-    /// The release of a plain lock. The next command is `EXISTS` on its queue.
+    /// The release of a plain lock.
     Release,
+    /// The same, where the next command is `EXISTS` on its queue.
+    ReleaseAndCheck,
     /// The renewal of a plain lock.
     Renewal,
 }
@@ -36,8 +38,8 @@ impl Coalescible {
     /// Returns the number of commands of one member.
     const fn commands(self) -> usize {
         match self {
-            Self::Release => 2,
-            Self::Renewal => 1,
+            Self::ReleaseAndCheck => 2,
+            Self::Release | Self::Renewal => 1,
         }
     }
 
@@ -50,6 +52,10 @@ impl Coalescible {
         };
         match self {
             Self::Release => {
+                let call = RELEASE.without_keys(Form::Inline, members.len());
+                append(append(call, 0, KEY), 0, TOKEN)
+            }
+            Self::ReleaseAndCheck => {
                 let call = RELEASE.without_keys(Form::Inline, 2 * members.len());
                 append(append(append(call, 0, KEY), 1, QUEUE), 0, TOKEN)
             }
@@ -183,7 +189,7 @@ impl Call {
                 _ => (Reply::Nil, false),
             };
             expanded[at] = Some(own);
-            if self.kind == Coalescible::Release {
+            if self.kind == Coalescible::ReleaseAndCheck {
                 expanded[at + 1] = Some(Reply::Int(has_queue.into()));
             }
         }

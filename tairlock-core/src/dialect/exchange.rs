@@ -103,7 +103,9 @@ impl<'a> Exchange<'a> {
                 encoding,
                 retains: false,
                 queue: match kind {
-                    OpKind::Release | OpKind::ForceRelease => Queue::Checked { exists: false },
+                    OpKind::Release | OpKind::ForceRelease if !capabilities.is_queue_denied() => {
+                        Queue::Checked { exists: false }
+                    }
                     _ => Queue::Ignored,
                 },
                 call: CallForm::Alone,
@@ -278,9 +280,8 @@ impl<'a> Exchange<'a> {
         for sub in self.subs.iter_mut().filter(|sub| sub.result.is_none()).take(MAX_KEYS) {
             let Some(reply) = replies.next() else { break };
             let behind = replies.by_ref().take(sub.trailing()).collect();
-            if let Queue::Checked { exists } = &mut sub.queue {
-                // An error means that the user has no queues.
-                *exists = matches!(replies.next(), Some(Reply::Int(1)));
+            if let Queue::Checked { .. } = sub.queue {
+                sub.on_queue_checked(replies.next(), self.capabilities);
             }
             sub.on_reply(reply, behind, self.capabilities);
             sub.rounds += 1;
@@ -338,9 +339,18 @@ impl SubExchange {
     }
 
     fn coalescible(&self) -> Option<Coalescible> {
-        let checks_queue = matches!(self.queue, Queue::Checked { .. });
         let kind = self.encoding.coalescible().filter(|_| self.call == CallForm::Coalescible)?;
-        (checks_queue == (kind == Coalescible::Release)).then_some(kind)
+        let checks_queue = matches!(self.queue, Queue::Checked { .. });
+        Some(if checks_queue { Coalescible::ReleaseAndCheck } else { kind })
+    }
+
+    fn on_queue_checked(&mut self, reply: Option<Reply>, capabilities: &Capabilities) {
+        self.queue = Queue::Checked { exists: matches!(reply, Some(Reply::Int(1))) };
+        if matches!(reply, Some(Reply::Error(it)) if it.kind() == BackendErrorKind::Permission) {
+            capabilities.deny_queues();
+            // This explains why a coalesced call was refused, and the next one has no queue.
+            self.call = CallForm::Alone;
+        }
     }
 
     fn on_reply(&mut self, reply: Reply, behind: Vec<Reply>, capabilities: &Capabilities) {

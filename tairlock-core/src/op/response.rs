@@ -162,6 +162,14 @@ impl Response {
         }
     }
 
+    /// Interprets the reply to a holder's renewal or release. A key of another type, such as a semaphore's, is not the holder's.
+    pub(crate) fn for_holder(reply: Result<Self, BackendError>) -> Result<Self, BackendError> {
+        match reply {
+            Err(error) if error.kind() == BackendErrorKind::WrongType => Ok(Self::HeldByOther),
+            reply => reply,
+        }
+    }
+
     /// Returns the number of waiters.
     ///
     /// # Errors

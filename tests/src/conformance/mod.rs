@@ -208,6 +208,7 @@ const SINGLE_SERVER_CASES: &[(&str, Case)] = &[
         permits::permits_of_the_dead_are_free_after_their_ttl,
     ),
     ("key is one kind of lock", permits::key_is_one_kind_of_lock),
+    ("release finds another kind of lock", permits::release_finds_another_kind_of_lock),
     ("writer becomes a reader without a gap", permits::writer_becomes_a_reader_without_a_gap),
     ("resized semaphore hands its permits over", permits::resized_semaphore_hands_its_permits_over),
     (

@@ -165,6 +165,19 @@ pub(super) fn key_is_one_kind_of_lock(context: Context<'_>) {
     assert_eq!(kind, Some(tairlock::BackendErrorKind::WrongType), "{error:?}");
 }
 
+/// The attribute reports the loss only if the release has an outcome.
+pub(super) fn release_finds_another_kind_of_lock(context: Context<'_>) {
+    let (one, two) = (context.client(), context.client());
+    let (plain, read) = (context.options("k"), context.options("k").part(Part::Read));
+    for (first, second) in [(&plain, &read), (&read, &plain)] {
+        let lost = take(&*one, first);
+        two.force_release(&first.key).expect("a forced release").expect("a holder");
+        let next = take(&*two, second);
+        assert_eq!(lost.release().expect("an outcome"), ReleaseOutcome::HeldByOther);
+        assert_eq!(next.release().expect("release"), ReleaseOutcome::Released);
+    }
+}
+
 pub(super) fn writer_becomes_a_reader_without_a_gap(context: Context<'_>) {
     let (one, two) = (context.client(), context.client());
     let read = context.options("k").part(Part::Read);

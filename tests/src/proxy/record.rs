@@ -34,13 +34,13 @@ impl Command {
     /// The number of releases or renewals that it has coalesced; 0 for any other command.
     #[must_use]
     pub fn coalesced(&self) -> usize {
-        let [_, script, _, rest @ ..] = &self.words[..] else { return 0 };
-        // A member has two keys and a token, or a key, a token and a TTL.
-        if self.is("EVAL") && script.ends_with(b"table.concat(digits)\n") {
-            rest.len() / 3
-        } else {
-            0
+        let [_, script, keys, rest @ ..] = &self.words[..] else { return 0 };
+        if !self.is("EVAL") || !script.ends_with(b"table.concat(digits)\n") {
+            return 0;
         }
+        // A member has one key or one argument, or both.
+        let keys = text(keys).parse().unwrap_or(0);
+        keys.min(rest.len() - keys)
     }
 
     /// The number of calls of stored scripts that it is, or that it replaces.

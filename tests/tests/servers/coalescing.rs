@@ -19,6 +19,7 @@ for_each_driver!(
     coalesced_release_offers_the_lock_to_its_queue,
     each_renewal_has_its_own_outcome,
     refused_call_is_made_once,
+    user_without_queues_is_refused_them_once,
     misrouted_call_loses_no_release,
     lost_reply_is_no_expiry,
     lost_second_request_costs_one_outcome,
@@ -97,14 +98,27 @@ fn each_renewal_has_its_own_outcome(driver: &dyn Driver) {
     assert!(Duration::from_millis(left) >= leases[3].remaining(), "{left} ms");
 }
 
-/// The user has no access to the keys of queues.
 fn refused_call_is_made_once(driver: &dyn Driver) {
+    let (server, proxy, client) = proxied(driver, "~*");
+    proxy.once("EVAL", Fault::Answer(b"-CROSSSLOT Keys don't hash to the same slot\r\n".to_vec()));
+    release_three_times(&*client);
+    assert_eq!((calls(&proxy), stored_keys(&server)), (vec![4], Vec::new()));
+}
+
+fn user_without_queues_is_refused_them_once(driver: &dyn Driver) {
     let (server, proxy, client) = proxied(driver, "~?");
+    release_three_times(&*client);
+    assert_eq!((calls(&proxy), stored_keys(&server)), (vec![4; 3], Vec::new()));
+    proxy.clear();
+    let outcome = take(&*client, &LockOptions::new("a")).release().expect("an outcome");
+    assert_eq!((outcome, proxy.count("EXISTS")), (ReleaseOutcome::Released, 0));
+}
+
+fn release_three_times(client: &dyn TestClient) {
     for _ in 0..3 {
-        let outcomes = take_all(&*client, 600_000).release().expect("outcomes");
+        let outcomes = take_all(client, 600_000).release().expect("outcomes");
         assert_eq!(outcomes, [ReleaseOutcome::Released; 4]);
     }
-    assert_eq!((calls(&proxy), stored_keys(&server)), (vec![4], Vec::new()));
 }
 
 /// A proxy that passes for a server sends the call to a shard that has none of its keys.
@@ -141,12 +155,12 @@ fn lost_lock_at_a_distance_costs_no_other_lease(driver: &dyn Driver) {
     let ttl = scaled_ms(6_000);
     let guards = take_all(&*client, ttl);
     let leases: Vec<_> = guards.leases().iter().collect();
-    // The server has the script of a single renewal, and the client has a connection for it.
+    // The first extension loads the script of a single renewal. The second one shows the distance to their connection.
     let single = take(&*client, &LockOptions::new("single").ttl(ttl));
     single.extend(Duration::from_millis(ttl)).expect("an extension");
-    drop(single);
     proxy.delay(Duration::from_millis(ttl / 5));
-    await_renewal(leases[3]);
+    single.extend(Duration::from_millis(ttl)).expect("an extension");
+    _ = single.detach().expect("no release");
     run(&server, &["DEL", "a"]);
     wait_until("the loss", || !leases[0].is_held());
     assert_eq!(leases[0].state(), LeaseState::Lost(LossReason::KeyMissing));

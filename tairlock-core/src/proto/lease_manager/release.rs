@@ -66,7 +66,7 @@ impl<R: Clone> LeaseManager<R> {
         reply: Result<Response, BackendError>,
         now: Timestamp,
     ) -> Result<ReleaseOutcome, BackendError> {
-        let (reply, partial) = Response::split(reply);
+        let (reply, partial) = Response::split(Response::for_holder(reply));
         let retain_until = handle.plan.retain_until;
         let release = match reply {
             Ok(response) => release_outcome(&response, retain_until, now),
@@ -258,7 +258,7 @@ impl<R: Clone> LeaseManager<R> {
         reply: Result<Response, BackendError>,
         now: Timestamp,
     ) {
-        let limit = self.limit;
+        let (limit, reply) = (self.limit, Response::for_holder(reply));
         let Some(release) = self.pending.get_mut(&id) else { return };
         let due = match &reply {
             Ok(Response::Partial(_)) => {

@@ -151,7 +151,7 @@ impl<R: Clone> LeaseManager<R> {
         sent: Timestamp,
         now: Timestamp,
     ) {
-        let (reply, is_partial) = Response::split(reply);
+        let (reply, is_partial) = Response::split(Response::for_holder(reply));
         let has_no_quorum =
             reply.as_ref().is_err_and(|error| error.kind() == BackendErrorKind::NoQuorum);
         let Some(managed) = self.leases.get_mut(&id) else {
@@ -203,10 +203,6 @@ impl<R: Clone> LeaseManager<R> {
                 self.end_lost(id, &lease, LossReason::KeyMissing);
             }
             Ok(Response::HeldByOther) => {
-                self.end_lost(id, &lease, LossReason::HeldByOther);
-            }
-            // Somebody has replaced the token by a list, for example.
-            Err(error) if error.kind() == BackendErrorKind::WrongType => {
                 self.end_lost(id, &lease, LossReason::HeldByOther);
             }
             unclear => {

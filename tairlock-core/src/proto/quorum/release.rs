@@ -19,7 +19,7 @@ impl ReleaseVote {
         node: usize,
         reply: Result<Response, BackendError>,
     ) -> Progress {
-        self.answers[node] = Some(reply);
+        self.answers[node] = Some(Response::for_holder(reply));
         let done = self.count(|reply| {
             matches!(reply, Ok(Response::Released | Response::Retained | Response::Renewed))
         });

@@ -47,7 +47,9 @@ impl RenewVote {
             return Progress::Continue;
         }
         self.replies[node] = Some(match reply {
-            Ok(Response::Batch(each)) if each.len() == self.renewals.len() => Ok(each),
+            Ok(Response::Batch(each)) if each.len() == self.renewals.len() => {
+                Ok(each.into_iter().map(Response::for_holder).collect())
+            }
             Ok(other) => {
                 let text = format!("a renewal got an unexpected reply: {other:?}");
                 Err(BackendError::ambiguous(BackendErrorKind::UnexpectedReply, text))
