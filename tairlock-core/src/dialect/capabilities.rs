@@ -192,7 +192,7 @@ impl Capabilities {
         found.is_some()
     }
 
-    /// Sets whether releases and renewals are [coalesced](super::coalesce). They never are behind a proxy.
+    /// Sets whether releases and renewals are [coalesced](super::coalesce()). They never are behind a proxy.
     pub fn set_coalescing(&self, coalesces: bool) {
         self.coalesces.store(coalesces, Ordering::Relaxed);
     }

@@ -7,7 +7,7 @@
 use foldhash::{HashSet, HashSetExt as _};
 
 use super::{
-    Batch, Command, Reply,
+    Batch, Coalescible, Command, Reply,
     lua::{Form, LuaScript, lua_script},
 };
 
@@ -22,50 +22,6 @@ const KEY: usize = 3;
 const TOKEN: usize = 4;
 const TTL: usize = 5;
 const QUEUE: usize = 1;
-
-/// A kind of script call that can be coalesced with others of its kind.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Coalescible {
-    /// The release of a plain lock.
-    Release,
-    /// The same, where the next command is `EXISTS` on its queue.
-    ReleaseAndCheck,
-    /// The renewal of a plain lock.
-    Renewal,
-}
-
-impl Coalescible {
-    /// Returns the number of commands of one member.
-    const fn commands(self) -> usize {
-        match self {
-            Self::ReleaseAndCheck => 2,
-            Self::Release | Self::Renewal => 1,
-        }
-    }
-
-    /// Returns the call for the members that begin at these places of `batch`.
-    ///
-    /// The script is sent as text. That costs each member little, and no call can find the server without it.
-    fn call(self, batch: &[Command], members: &[usize]) -> Command {
-        let append = |call: Command, offset: usize, place: usize| {
-            members.iter().fold(call, |call, at| call.arg(batch[at + offset].nth(place)))
-        };
-        match self {
-            Self::Release => {
-                let call = RELEASE.without_keys(Form::Inline, members.len());
-                append(append(call, 0, KEY), 0, TOKEN)
-            }
-            Self::ReleaseAndCheck => {
-                let call = RELEASE.without_keys(Form::Inline, 2 * members.len());
-                append(append(append(call, 0, KEY), 1, QUEUE), 0, TOKEN)
-            }
-            Self::Renewal => {
-                let call = RENEW.without_keys(Form::Inline, members.len());
-                append(append(append(call, 0, KEY), 0, TOKEN), 0, TTL)
-            }
-        }
-    }
-}
 
 /// The calls in a coalesced batch, by which its replies become those of the original batch.
 #[derive(Debug, Default)]
@@ -90,7 +46,7 @@ pub fn coalesce(batch: Batch) -> (Batch, Coalesced) {
     if calls.is_empty() {
         return (batch, Coalesced::default());
     }
-    let commands: Vec<_> = calls.iter().map(|call| call.kind.call(&batch, &call.members)).collect();
+    let commands: Vec<_> = calls.iter().map(|call| call.command(&batch)).collect();
     let coalesced = Coalesced { calls, commands: batch.len() };
     let mut places: Vec<_> = batch.into_iter().map(Some).collect();
     for (call, command) in coalesced.calls.iter().zip(commands) {
@@ -165,6 +121,30 @@ impl Call {
         let mut members = Vec::with_capacity((last - first) / kind.commands() + 1);
         members.push(first);
         Self { kind, members }
+    }
+
+    /// Returns the command for the members in `batch`.
+    ///
+    /// The script is sent as text. That costs each member little, and no call can find the server without it.
+    fn command(&self, batch: &[Command]) -> Command {
+        let members = &self.members;
+        let append = |call: Command, offset: usize, place: usize| {
+            members.iter().fold(call, |call, at| call.arg(batch[at + offset].nth(place)))
+        };
+        match self.kind {
+            Coalescible::Release => {
+                let call = RELEASE.without_keys(Form::Inline, members.len());
+                append(append(call, 0, KEY), 0, TOKEN)
+            }
+            Coalescible::ReleaseAndCheck => {
+                let call = RELEASE.without_keys(Form::Inline, 2 * members.len());
+                append(append(append(call, 0, KEY), 1, QUEUE), 0, TOKEN)
+            }
+            Coalescible::Renewal => {
+                let call = RENEW.without_keys(Form::Inline, members.len());
+                append(append(append(call, 0, KEY), 0, TOKEN), 0, TTL)
+            }
+        }
     }
 
     /// Returns the places of all commands that the call replaces.

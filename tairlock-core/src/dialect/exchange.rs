@@ -227,7 +227,7 @@ impl<'a> Exchange<'a> {
         self
     }
 
-    /// Lets releases and renewals be [coalesced](super::coalesce), if the server takes that, and `timeout` leaves time to ask again
+    /// Lets releases and renewals be [coalesced](super::coalesce()), if the server takes that, and `timeout` leaves time to ask again
     /// about a lock that is lost. Otherwise that request would time out, and cost the other leases their connection.
     #[must_use]
     pub fn coalescing(mut self, timeout: Duration, round_trip: Duration) -> Self {

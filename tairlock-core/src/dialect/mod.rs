@@ -39,7 +39,7 @@ use std::fmt::Debug;
 
 pub use capabilities::{Capabilities, OpKind};
 pub use cluster::{asking, cluster_slots, parse_cluster_slots};
-pub use coalesce::{Coalesced, Coalescible, coalesce};
+pub use coalesce::{Coalesced, coalesce};
 pub use detect::{Detection, login, ping, select};
 pub use detector::{ConnectionDetection, DetectionOptions, Detector};
 pub use doctor::{diagnostic_batch, parse_diagnostics};
@@ -49,7 +49,7 @@ pub use listing::{
 };
 pub use params::{OpArgs, OpParams};
 pub use queue::{change_subscription, parse_queue_message, subscribe, wake_sharded};
-pub use resp::{Arg, Batch, Command, Reply};
+pub use resp::{Arg, Batch, Coalescible, Command, Reply};
 pub use sentinel::{
     FAILOVER_CHANNELS, get_master_addr, parse_master_addr, parse_primary, parse_role,
     query_primary, role, subscribe_failovers,
@@ -109,7 +109,7 @@ pub trait Encoding: Debug + Sync {
         self.decode(params, reply)
     }
 
-    /// Returns the kind of call as which its command can be [coalesced](coalesce) with others.
+    /// Returns the kind of call as which its command can be [coalesced](coalesce()) with others.
     fn coalescible(&self) -> Option<Coalescible> {
         None
     }

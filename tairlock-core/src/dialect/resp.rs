@@ -2,7 +2,6 @@
 
 use std::{borrow::Cow, fmt, sync::Arc};
 
-use super::Coalescible;
 use crate::{BackendError, Key, Token};
 
 /// Commands that are sent together.
@@ -15,6 +14,27 @@ pub struct Command {
     bytes: Vec<u8>,
     count: usize,
     coalescible: Option<Coalescible>,
+}
+
+/// A kind of script call that can be coalesced with others of its kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Coalescible {
+    /// The release of a plain lock.
+    Release,
+    /// The same, where the next command is `EXISTS` on its queue.
+    ReleaseAndCheck,
+    /// The renewal of a plain lock.
+    Renewal,
+}
+
+impl Coalescible {
+    /// Returns the number of commands of one member.
+    pub(super) const fn commands(self) -> usize {
+        match self {
+            Self::ReleaseAndCheck => 2,
+            Self::Release | Self::Renewal => 1,
+        }
+    }
 }
 
 /// A value that can be an argument of a command.

@@ -125,10 +125,11 @@ fn free_locks_of_all_kinds_take_a_single_round_trip(driver: &dyn Driver) {
         }
         proxy.clear();
         assert_eq!(release(guards), [ReleaseOutcome::Released; 20]);
-        // `EXISTS` on the queue follows each of the seven plain locks.
+        // The seven plain locks are one call, which also looks at their queues. A busy machine may leave no time for that.
+        let coalesced = proxy.commands().iter().any(|command| command.coalesced() == 7);
         assert_eq!(
             (sent(driver, &proxy).len(), round_trips(driver, &proxy)),
-            (20 + 7, 1),
+            (13 + if coalesced { 1 } else { 2 * 7 }, 1),
             "{:?}",
             proxy.texts()
         );
