@@ -63,7 +63,10 @@ impl<T: Clone + Send + Sync + 'static> Callback<T> {
                 *self.last() = Last { value: Some(value.clone()), error: None };
                 Ok(value)
             }
-            Err(cause) => self.fail(address, BackendErrorKind::Auth, &format!("failed: {cause}")),
+            Err(cause) => {
+                let text = format!("the callback `{}` failed: {cause}", self.name);
+                self.fail(address, BackendError::new(BackendErrorKind::Auth, text))
+            }
         }
     }
 
@@ -91,15 +94,18 @@ impl<T: Clone + Send + Sync + 'static> Callback<T> {
         let limit = if self.last_value().is_some() { limit / 2 } else { limit - limit / 8 };
         match timeout(io, limit, finished(&self.start(address))).await {
             Some(called) => called.or_else(|error| self.last_value().ok_or(error)),
-            None => {
-                let text = "did not return in time; raise `connect_timeout`";
-                self.fail(address, BackendErrorKind::Unreachable, text)
-            }
+            None => self.fail(address, self.late()),
         }
     }
 
-    fn fail(&self, address: &str, kind: BackendErrorKind, what: &str) -> Result<T, BackendError> {
-        let error = BackendError::new(kind, format!("the callback `{}` {what}", self.name));
+    /// Returns the error of a call that outlasts its limit.
+    pub(super) fn late(&self) -> BackendError {
+        let name = self.name;
+        let text = format!("the callback `{name}` did not return in time; raise `connect_timeout`");
+        BackendError::new(BackendErrorKind::Unreachable, text)
+    }
+
+    fn fail(&self, address: &str, error: BackendError) -> Result<T, BackendError> {
         let is_first = self.last().error.replace(error.clone()).is_none();
         let last = self.last_value();
         if is_first && last.is_some() {

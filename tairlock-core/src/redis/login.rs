@@ -230,6 +230,22 @@ impl Login {
         Some(newer()?.or_user(current.credentials.user.as_deref()))
     }
 
+    /// Waits for the end of a call of the callback that begins now or later, after the server has rejected a login.
+    ///
+    /// Without it, a valid password is reported as wrong: a call reads the old one, the process is stopped, the password is
+    /// rotated, and each login gets the result of that call, or falls back on it.
+    pub(crate) async fn refresh(&self, io: &dyn Io, limit: Duration) -> Result<(), BackendError> {
+        let Some(callback) = &self.credentials else { return Ok(()) };
+        let Some(last) = callback.last_value() else { return Ok(()) };
+        let calling = async {
+            let now = time::now();
+            if finished(&callback.start(&last.address)).await.is_ok_and(|it| it.asked_at < now) {
+                drop(finished(&callback.start(&last.address)).await);
+            }
+        };
+        timeout(io, limit - limit / 8, calling).await.ok_or_else(|| callback.late())
+    }
+
     /// Returns whether `error` may end with the next credentials of the callback.
     pub(crate) fn may_cure(&self, error: &BackendError) -> bool {
         error.kind() == BackendErrorKind::Auth

@@ -1,6 +1,6 @@
 //! Passwords that change while clients hold locks.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{fs, io::Write, path::PathBuf, process::Command, time::Duration};
 
 use tairlock::{BackendErrorKind, Error, LossReason};
 use tairlock_tests::{
@@ -25,6 +25,7 @@ for_either_driver!(
     campaign_outlasts_a_late_token,
     ended_login_fails_no_call,
     failed_callback_costs_no_lease,
+    late_callback_is_no_wrong_password,
     errors_name_the_callback_and_show_no_password,
     rejected_login_is_the_reason_of_the_loss,
 );
@@ -196,6 +197,34 @@ fn failed_callback_costs_no_lease(driver: &dyn Driver) {
     change_user(&servers, ">secret-0");
     cut(&servers);
     await_renewal(guard.lease());
+}
+
+/// While the callback is busy, the client tries the last password. Its rejection says nothing about the next one.
+fn late_callback_is_no_wrong_password(driver: &dyn Driver) {
+    let (servers, file) = ([with_user().start().expect("a server")], PasswordFile::new());
+    let config = Config {
+        connect: Some(Duration::from_millis(scaled_ms(2_000))),
+        response: Some(HANG_TIMEOUT),
+        ..file.config(Endpoint::Url(url(&servers[0])))
+    };
+    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    // A named pipe keeps the callback waiting until the test writes to it.
+    fs::remove_file(file.path()).expect("the file");
+    assert!(Command::new("mkfifo").arg(file.path()).status().expect("mkfifo").success());
+    change_user(&servers, ">secret-1");
+    change_user(&servers, "<secret-0");
+    cut(&servers);
+    wait_until("an error that names the callback", || {
+        let error = client.inspect(b"k").expect_err("no login");
+        assert!(error.is_transient(), "{error}");
+        error.to_string().contains("the callback `credentials` did not return in time")
+    });
+    let mut pipe = fs::File::create(file.path()).expect("the pipe");
+    file.write("secret-1");
+    // This call began before the rotation.
+    pipe.write_all(b"secret-0").expect("a reader");
+    drop(pipe);
+    drop(take(&*client, &LockOptions::new("k").wait(10_000)));
 }
 
 fn errors_name_the_callback_and_show_no_password(driver: &dyn Driver) {

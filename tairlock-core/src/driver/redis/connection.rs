@@ -103,6 +103,7 @@ impl RedisConnection {
             {
                 // The password may have changed between the callback and the login.
                 Err(error) if endpoint.login.may_cure(&error) => {
+                    endpoint.login.refresh(endpoint.io(), deadline.since(time::now())).await?;
                     Self::open_detected(endpoint, is_background, deadline).await?
                 }
                 opened => opened?,
