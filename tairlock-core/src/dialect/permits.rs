@@ -15,51 +15,67 @@ use crate::{
 };
 
 static ACQUIRE_SCRIPT: LuaScript = lua_script!(
-    "hints.lua",
+    "common.lua",
     "next_fence.lua",
-    "queue.lua",
+    "grant.lua",
     "permits_record.lua",
     "permits_lock.lua",
+    "permits_admit.lua",
+    "hints.lua",
+    "queue.lua",
     "permits_enter.lua"
 );
 static ACQUIRE_SCRIPT_WITHOUT_HINTS: LuaScript = lua_script!(
-    "no_hints.lua",
+    "common.lua",
     "next_fence.lua",
-    "queue.lua",
+    "grant.lua",
     "permits_record.lua",
     "permits_lock.lua",
+    "permits_admit.lua",
+    "no_hints.lua",
+    "queue.lua",
     "permits_enter.lua"
 );
 static RELEASE_SCRIPT: LuaScript = lua_script!(
-    "hints.lua",
-    "next_fence.lua",
-    "queue.lua",
+    "common.lua",
     "permits_record.lua",
     "permits_lock.lua",
+    "permits_release.lua",
+    "next_fence.lua",
+    "grant.lua",
+    "hints.lua",
+    "queue.lua",
     "permits_leave.lua"
 );
 static RELEASE_SCRIPT_WITHOUT_HINTS: LuaScript = lua_script!(
-    "no_hints.lua",
-    "next_fence.lua",
-    "queue.lua",
+    "common.lua",
     "permits_record.lua",
     "permits_lock.lua",
+    "permits_release.lua",
+    "next_fence.lua",
+    "grant.lua",
+    "no_hints.lua",
+    "queue.lua",
     "permits_leave.lua"
 );
 static RESIZE_SCRIPT: LuaScript = lua_script!(
-    "hints.lua",
+    "common.lua",
     "next_fence.lua",
-    "queue.lua",
+    "grant.lua",
     "permits_record.lua",
     "permits_lock.lua",
+    "hints.lua",
+    "queue.lua",
     "permits_resize.lua"
 );
 static RESIZE_SCRIPT_WITHOUT_HINTS: LuaScript = lua_script!(
-    "no_hints.lua",
+    "common.lua",
     "next_fence.lua",
-    "queue.lua",
+    "grant.lua",
     "permits_record.lua",
     "permits_lock.lua",
+    "no_hints.lua",
+    "queue.lua",
     "permits_resize.lua"
 );
 static RENEW_SCRIPT: LuaScript = lua_script!("permits_record.lua", "permits_renew.lua");

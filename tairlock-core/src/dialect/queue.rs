@@ -16,14 +16,44 @@ use crate::{
 /// The channel in the record of a waiter that polls. Releases of 1832ad9 need a name there.
 const NO_HINTS: &[u8] = b"tairlock:client:none";
 
-static ENTER_SCRIPT: LuaScript =
-    lua_script!("hints.lua", "next_fence.lua", "queue.lua", "string_lock.lua", "enter.lua");
-static ENTER_SCRIPT_WITHOUT_HINTS: LuaScript =
-    lua_script!("no_hints.lua", "next_fence.lua", "queue.lua", "string_lock.lua", "enter.lua");
-static LEAVE_SCRIPT: LuaScript =
-    lua_script!("hints.lua", "next_fence.lua", "queue.lua", "string_lock.lua", "leave.lua");
-static LEAVE_SCRIPT_WITHOUT_HINTS: LuaScript =
-    lua_script!("no_hints.lua", "next_fence.lua", "queue.lua", "string_lock.lua", "leave.lua");
+static ENTER_SCRIPT: LuaScript = lua_script!(
+    "common.lua",
+    "next_fence.lua",
+    "grant.lua",
+    "string_claim.lua",
+    "hints.lua",
+    "queue.lua",
+    "string_lock.lua",
+    "enter.lua"
+);
+static ENTER_SCRIPT_WITHOUT_HINTS: LuaScript = lua_script!(
+    "common.lua",
+    "next_fence.lua",
+    "grant.lua",
+    "string_claim.lua",
+    "no_hints.lua",
+    "queue.lua",
+    "string_lock.lua",
+    "enter.lua"
+);
+static LEAVE_SCRIPT: LuaScript = lua_script!(
+    "common.lua",
+    "next_fence.lua",
+    "grant.lua",
+    "hints.lua",
+    "queue.lua",
+    "string_lock.lua",
+    "leave.lua"
+);
+static LEAVE_SCRIPT_WITHOUT_HINTS: LuaScript = lua_script!(
+    "common.lua",
+    "next_fence.lua",
+    "grant.lua",
+    "no_hints.lua",
+    "queue.lua",
+    "string_lock.lua",
+    "leave.lua"
+);
 
 /// Creates the encoding of a queue's script from the function that appends its arguments, and a decoder.
 macro_rules! queue_encoding {
@@ -105,7 +135,7 @@ pub(super) fn with_lease(command: Command, entry: &QueueEntry) -> Command {
     command.arg(&entry.token).arg(entry.ttl.as_millis()).arg(fence_retention(entry))
 }
 
-/// Appends the arguments of *enter*, as `parse_caller` in `queue.lua` reads them.
+/// Appends the arguments of *enter*, as `parse_caller` in `grant.lua` reads them.
 pub(super) fn with_entry(command: Command, params: &OpParams) -> Command {
     let entry = params.entry();
     let count = entry.token.permits().map(|permits| u64::from(permits.count));

@@ -21,7 +21,7 @@ local function release(lock)
 end
 
 local function main(token, rest)
-  local lock = string_lock()
+  local lock = string_lock(redis.call('GET', KEYS[1]))
   local was_first = lock.held ~= token and redis.pcall('ZRANK', KEYS[2], token) == 0
   unqueue(token)
   if lock.held == token and rest == '0' then return release(lock) end

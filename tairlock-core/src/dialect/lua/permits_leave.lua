@@ -1,31 +1,24 @@
--- Removes a token from a lock with permits and from its queue, and offers what is free. `rest` is the rest of `min_hold`, or '0'.
-local RELEASED, RETAINED, HELD_BY_OTHER, MISSING = 1, 3, 0, -1
-
-local function main(token, rest)
-  local lock, refusal = permits_lock(token)
-  if not lock and refusal.err then return refusal end
-  unqueue(token)
-  if not lock then return HELD_BY_OTHER end
-  if not lock.kind then
-    -- The number of permits has ended with the key, and the caller's may be outdated. The first waiter brings its own.
-    notify_first(lock)
-    return MISSING
-  end
-  if not lock.own then
-    hand_over(lock)
-    return MISSING
-  end
-  remove_own(lock, token)
-  if rest ~= '0' then
-    store_lease(lock, token, lock.own.count, lock.now + rest * 1000)
-    notify_first(lock)
-    return RETAINED
-  end
-  local used = lock.used
-  hand_over(lock)
-  -- An offer has stored the state already.
-  if lock.used == used then save(lock) end
-  return RELEASED
+-- The rest of *leave* for permits: removes `token` from the lock and from its queue, and offers what is free.
+if not lock and refusal.err then return refusal end
+unqueue(token)
+if not lock then return HELD_BY_OTHER end
+if not lock.kind then
+  -- The number of permits has ended with the key, and the caller's may be outdated. The first waiter brings its own.
+  notify_first(lock)
+  return MISSING
 end
-
-return main(ARGV[1], ARGV[2])
+if not lock.own then
+  hand_over(lock)
+  return MISSING
+end
+remove_own(lock, token)
+if rest ~= '0' then
+  store_lease(lock, token, lock.own.count, lock.now + rest * 1000)
+  notify_first(lock)
+  return RETAINED
+end
+local used = lock.used
+hand_over(lock)
+-- An offer has stored the state already.
+if lock.used == used then save(lock) end
+return RELEASED

@@ -7,11 +7,15 @@
 local SCAN_PAUSE = 200
 
 local function state_text(lock)
-  return lock.kind .. ' ' .. to_text(lock.capacity) .. ' ' .. to_text(lock.used) .. ' ' .. to_text(lock.next_end)
+  return string.format('%s %d %d %d', lock.kind, lock.capacity, lock.used, lock.next_end)
 end
 
 local function save(lock)
   if lock.used == 0 then redis.call('DEL', KEYS[1]) else redis.call('HSET', KEYS[1], 'state', state_text(lock)) end
+end
+
+local function nobody_waits()
+  return redis.pcall('EXISTS', KEYS[2]) == 0
 end
 
 local function has_no_permit_left(lock)
@@ -32,7 +36,7 @@ local function store_lease(lock, token, count, ends)
     lock.next_end = math.min(lock.next_end, math.max(ends, lock.now + holders * SCAN_PAUSE))
   end
   lock.used = lock.used + count
-  redis.call('HSET', KEYS[1], 'state', state_text(lock), token, to_text(count) .. ' ' .. to_text(ends))
+  redis.call('HSET', KEYS[1], 'state', state_text(lock), token, string.format('%d %d', count, ends))
   local ttl = math.ceil((ends - lock.now) / 1000)
   if is_only or redis.call('PTTL', KEYS[1]) < ttl then redis.call('PEXPIRE', KEYS[1], to_text(ttl)) end
 end
@@ -76,7 +80,7 @@ local function permits_lock(token)
   if values.err and not is_wrong_type(values) then return nil, values end
   if values.err then return nil, {'kind', redis.call('TYPE', KEYS[1]).ok} end
   local lock = {
-    now = server_time(), capacity = 0, used = 0,
+    now = server_time(), kind = false, capacity = 0, used = 0, next_end = 0, own = false,
     has_permits = true, is_full = has_no_permit_left, fits = has_permits_for, grant = store_permits,
   }
   if not values[1] then

@@ -1,7 +1,5 @@
--- The queue of a lock, for every kind of lock. KEYS are the lock, its queue, its waiters and its last fence.
---
--- The queue is a sorted set of tokens, by time of arrival. The waiters are a hash of their records, by token. The server's
--- times are in microseconds, and TTLs in milliseconds.
+-- The queue of a lock, for every kind of lock: a sorted set of tokens, by time of arrival. The waiters are a hash of their
+-- records, by token.
 --
 -- A `lock` is a table with the server's time `now`, the flag `has_permits`, and these functions:
 --   is_full(lock)         whether no waiter can fit
@@ -17,27 +15,6 @@ local MAX_OFFER = 1000
 local MAX_STEPS = 1000
 -- The bytes at which the channel begins in a record, whose fields have fixed widths.
 local CHANNEL_AT, CHANNEL_OF_PERMITS_AT = 98, 109
-
-local function server_time()
-  local time = redis.call('TIME')
-  return time[1] * 1000000 + time[2]
-end
-
-local function to_text(number)
-  return string.format('%d', number)
-end
-
-local function is_wrong_type(reply)
-  return string.find(reply.err, 'WRONGTYPE', 1, true)
-end
-
--- Returns the caller of `enter` from the script's arguments.
-local function parse_caller(args)
-  return {
-    token = args[1], ttl = args[2], kept = args[3], count = tonumber(args[4]), mode = args[5],
-    arrival = tonumber(args[6]), lifetime = tonumber(args[7]), record = args[8],
-  }
-end
 
 -- Returns the waiter with this record; nil if it has not refreshed the record in time, or if the record has another layout.
 -- Such a waiter only loses its entry, while an error would abort the release.
@@ -76,35 +53,6 @@ local function first_waiter(lock, caller)
     if waiter then return waiter end
     remove_waiter(token)
   end
-end
-
--- Returns the waiter's fence, the record to store for it, and the reply if it wants a fence and none can be issued.
-local function fence_for(waiter, already_held)
-  if waiter.kept == '0' then return end
-  return next_fence(redis.pcall('GET', KEYS[4]), waiter.token, already_held)
-end
-
-local function store_fence(waiter, record)
-  if record then redis.call('SET', KEYS[4], record, 'PX', waiter.kept) end
-end
-
--- Grants the lock to the caller, and returns the reply. The TTL is that of its arguments: its record has the offer time, and
--- a lease that counted on the whole TTL would outlast the key.
-local function admit(lock, caller)
-  local fence, record, refusal = fence_for(caller, false)
-  if refusal then return refusal end
-  store_fence(caller, record)
-  lock.grant(lock, caller)
-  return {'granted', fence}
-end
-
--- Gives the whole TTL to a caller whose token is stored already, by `prolong(lock, caller)`. Returns the reply.
-local function claim(lock, caller, prolong)
-  local fence, record, refusal = fence_for(caller, true)
-  if refusal then return refusal end
-  if prolong then prolong(lock, caller) end
-  store_fence(caller, record)
-  return {'ours', fence}
 end
 
 -- Stores the waiter's token for its offer time. Returns false if the waiter needs a message that cannot be sent.

@@ -12,7 +12,6 @@ local function store_token(lock, waiter)
   lock.held = waiter.token
 end
 
-local function string_lock()
-  local held = redis.call('GET', KEYS[1])
+local function string_lock(held)
   return {held = held, now = server_time(), has_permits = false, is_full = is_held, fits = is_free, grant = store_token}
 end
