@@ -201,9 +201,9 @@ impl Capabilities {
         self.coalesces.load(Ordering::Relaxed) && !self.is_proxy()
     }
 
-    /// Records that the user has no access to queues. Releases then look at none: each refusal would be an entry in `ACL LOG`.
-    pub(super) fn deny_queues(&self) {
-        self.is_queue_denied.store(true, Ordering::Relaxed);
+    /// Records whether the user has access to queues. Without it, releases look at none: each refusal would be an entry in `ACL LOG`.
+    pub(super) fn set_queue_denied(&self, is_denied: bool) {
+        self.is_queue_denied.store(is_denied, Ordering::Relaxed);
     }
 
     pub(super) fn is_queue_denied(&self) -> bool {

@@ -291,9 +291,11 @@ impl<'a> Exchange<'a> {
                     Some(Err(BackendError::ambiguous(BackendErrorKind::UnexpectedReply, text)));
             }
         }
-        if self.open().next().is_some() {
-            return None;
-        }
+        if self.open().next().is_some() { None } else { self.finish() }
+    }
+
+    /// Returns the response, when each part has its result.
+    fn finish(&mut self) -> Option<Result<Response, BackendError>> {
         let mut results = self.subs.drain(..).filter_map(|sub| match sub.result {
             Some(Ok(Response::Renewed)) if sub.retains => Some(Ok(Response::Retained)),
             result => result,
@@ -318,7 +320,7 @@ impl<'a> Exchange<'a> {
         for sub in &mut self.subs {
             sub.result.get_or_insert_with(|| Err(error.clone()));
         }
-        self.on_replies(Vec::new()).unwrap_or(Err(error))
+        self.finish().unwrap_or(Err(error))
     }
 
     /// Returns the parts that the next batch is for.
@@ -347,7 +349,7 @@ impl SubExchange {
     fn on_queue_checked(&mut self, reply: Option<Reply>, capabilities: &Capabilities) {
         self.queue = Queue::Checked { exists: matches!(reply, Some(Reply::Int(1))) };
         if matches!(reply, Some(Reply::Error(it)) if it.kind() == BackendErrorKind::Permission) {
-            capabilities.deny_queues();
+            capabilities.set_queue_denied(true);
             // This explains why a coalesced call was refused, and the next one has no queue.
             self.call = CallForm::Alone;
         }
@@ -400,6 +402,10 @@ impl SubExchange {
         {
             // The server refuses a call on several locks, or routes it by its first key. Each would cost a round trip.
             capabilities.set_coalescing(false);
+        }
+        if self.kind == OpKind::Enter && capabilities.is_queue_denied() {
+            // The user has been given the rights since.
+            capabilities.set_queue_denied(false);
         }
         let is_free = matches!(
             response,
@@ -492,6 +498,22 @@ mod tests {
         assert!(exchange.next_batch().is_empty(), "nothing is sent");
         let error = exchange.on_replies(Vec::new()).expect("an end").unwrap_err();
         assert!(error.kind() == BackendErrorKind::Unsupported && !error.is_ambiguous(), "{error}");
+    }
+
+    #[test]
+    fn releases_look_at_queues_again_when_the_user_may_enter() {
+        let capabilities = Capabilities::default();
+        let (key, token) = (Key::new("k").unwrap(), Token::from_bytes("t"));
+        let enter = Op::Enter(QueueEntry::without_queue(&key, &token, Ttl::DEFAULT, None));
+        let release = Op::Release { key, token };
+        let commands = || Exchange::new(&release, &capabilities).next_batch().len();
+        let denied = BackendError::from_server("NOPERM", "no permissions to access a key");
+        Exchange::new(&release, &capabilities)
+            .on_replies(vec![Reply::Int(1), Reply::Error(denied)]);
+        assert_eq!(commands(), 1);
+        let granted = Reply::Array(vec![Reply::Bytes(b"granted".into())]);
+        Exchange::new(&enter, &capabilities).on_replies(vec![granted]);
+        assert_eq!(commands(), 2);
     }
 
     #[test]
