@@ -170,10 +170,10 @@ impl Guard {
     /// # Errors
     /// As `LockGuard::release`.
     pub async fn release(&mut self) -> Result<ReleaseOutcome, Error> {
-        let mut reply = None;
-        if self.is_owner() {
-            reply = send(&self.client, &mut self.start_release(), None).await;
+        if !self.is_owner() {
+            return self.finish_release(None);
         }
+        let reply = send(&self.client, &mut self.start_release(), None).await;
         self.finish_release(reply)
     }
 
