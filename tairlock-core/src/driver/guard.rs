@@ -300,7 +300,7 @@ async fn send<M: StateMachine<Channel = ()>>(
     Tracked::new(clock, async {
         let mut event = None;
         loop {
-            let (id, op, timeout) = match release.advance(event.take(), clock.now()) {
+            let (id, op, timeout) = match release.advance(event, clock.now()) {
                 Step::Done(output) => return Some(output),
                 Step::Send { id, op, timeout, .. } => (id, op, timeout),
                 Step::Wait(_) => unreachable!("a release waits for replies only"),
