@@ -1,5 +1,7 @@
 //! The servers and deployments that the conformance suite runs on. A new one is an entry here.
 
+use std::time::Duration;
+
 use crate::{
     binaries::Binary,
     conformance::Capability::{self, ClusterSlots, PlainReadsOfPrimary, Tracking},
@@ -11,6 +13,9 @@ use crate::{
         TestServer,
     },
 };
+
+/// The round trips to another region, and to another continent.
+pub const ROUND_TRIPS: [Duration; 2] = [Duration::from_millis(30), Duration::from_millis(150)];
 
 /// Returns every test server, by name. None is started before it is used.
 #[must_use]
@@ -38,6 +43,17 @@ pub fn test_servers() -> Vec<(&'static str, TestServer)> {
         ("sentinels of redis 7.0", TestServer::sentinels(Server::redis7, Resp2)),
         ("sentinels of valkey 9.1 resp3", TestServer::sentinels(Server::valkey9, Resp3)),
     ]
+}
+
+/// Returns the deployments whose operations take several round trips, as clients reach them at `round_trip`.
+#[must_use]
+pub fn distant_servers(round_trip: Duration) -> [(String, TestServer); 3] {
+    [
+        ("cluster", TestServer::cluster(Server::redis7, Resp2)),
+        ("replica that confirms", TestServer::confirmed(Server::redis7, Resp2)),
+        ("quorum", TestServer::quorum(Server::redis7, Resp2)),
+    ]
+    .map(|(name, server)| (format!("at {round_trip:?}: {name}"), server.at_distance(round_trip)))
 }
 
 /// A hosted service, a proxy, or a server outside of Redis' lineage. It differs in what it does with commands, and all

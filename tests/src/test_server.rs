@@ -6,12 +6,14 @@ use std::{
     time::Duration,
 };
 
+use redis::cluster::{ClusterClient, NodeAddress};
 use tairlock::{Confirm, Key, Token, Ttl, memory::SharedStore};
 use tairlock_core::{op::Op, time};
 
 use crate::{
     deployment::{Cluster, Replicated, Sentinels},
     hosted::Hosted,
+    proxy::Proxy,
     real_time::wait_until,
     server::{Builder, Server, Twemproxy},
 };
@@ -29,7 +31,16 @@ pub struct LazyServers {
     start: fn() -> Builder,
     kind: DeploymentKind,
     protocol: Protocol,
-    started: OnceLock<(Running, Vec<InspectionConnection>)>,
+    /// The time that proxies add to each reply for clients.
+    round_trip: Duration,
+    started: OnceLock<Started>,
+}
+
+struct Started {
+    running: Running,
+    inspection: Vec<InspectionConnection>,
+    /// Those in front of the servers at a distance. A cluster has its own.
+    proxies: Vec<Proxy>,
 }
 
 /// A connection that reads and writes keys directly.
@@ -131,6 +142,21 @@ impl TestServer {
         Self::lazy(DeploymentKind::Hosted(start), Server::redis7, Protocol::Resp2)
     }
 
+    /// The same cluster, quorum or primary with a replica, which clients reach at `round_trip`.
+    #[must_use]
+    pub fn at_distance(mut self, round_trip: Duration) -> Self {
+        if let Self::Real(real) = &mut self {
+            real.round_trip = round_trip;
+        }
+        self
+    }
+
+    /// The time that is added to each reply for its clients.
+    #[must_use]
+    pub fn round_trip(&self) -> Duration {
+        if let Self::Real(real) = self { real.round_trip } else { Duration::ZERO }
+    }
+
     /// Whether it is several servers for locks and nothing else.
     #[must_use]
     pub fn is_quorum(&self) -> bool {
@@ -146,7 +172,8 @@ impl TestServer {
     }
 
     fn lazy(kind: DeploymentKind, start: fn() -> Builder, protocol: Protocol) -> Self {
-        Self::Real(Box::new(LazyServers { start, kind, protocol, started: OnceLock::new() }))
+        let (round_trip, started) = (Duration::ZERO, OnceLock::new());
+        Self::Real(Box::new(LazyServers { start, kind, protocol, round_trip, started }))
     }
 
     /// Returns the endpoint for clients.
@@ -243,20 +270,41 @@ impl TestServer {
 }
 
 impl LazyServers {
-    fn started(&self) -> &(Running, Vec<InspectionConnection>) {
-        self.started.get_or_init(|| match self.kind {
+    fn started(&self) -> &Started {
+        self.started.get_or_init(|| {
+            let (running, inspection) = self.start();
+            let delay = |proxy: &Proxy| proxy.delay(self.round_trip);
+            let proxy = |server: &Server| Proxy::start(server.addr()).expect("a proxy");
+            let proxies = match &running {
+                _ if self.round_trip.is_zero() => Vec::new(),
+                Running::Replicated(deployment) => vec![proxy(deployment.primary())],
+                Running::Quorum(servers) => servers.iter().map(proxy).collect(),
+                Running::Cluster(cluster) => {
+                    cluster.proxies().iter().for_each(delay);
+                    Vec::new()
+                }
+                _ => panic!("{:?} has no distance", self.kind),
+            };
+            proxies.iter().for_each(delay);
+            Started { running, inspection, proxies }
+        })
+    }
+
+    fn start(&self) -> (Running, Vec<InspectionConnection>) {
+        match self.kind {
             DeploymentKind::Server => {
                 let server = (self.start)().start().unwrap_or_else(|error| panic!("{error}"));
                 let inspection = inspect_connection(&server);
                 (Running::Server(server), vec![inspection])
             }
             DeploymentKind::Cluster => {
-                let deployment =
-                    Cluster::start(self.start).unwrap_or_else(|error| panic!("{error}"));
-                let inspection = redis::cluster::ClusterClient::new(deployment.urls());
-                let inspection = inspection.and_then(|client| client.get_connection());
-                let inspection: InspectionConnection =
-                    Mutex::new(Box::new(inspection.unwrap_or_else(|error| panic!("{error}"))));
+                let deployment = match self.round_trip {
+                    Duration::ZERO => Cluster::start(self.start),
+                    _ => Cluster::proxied(self.start),
+                };
+                let deployment = deployment.unwrap_or_else(|error| panic!("{error}"));
+                let inspection =
+                    inspect_cluster(&deployment).unwrap_or_else(|error| panic!("{error}"));
                 (Running::Cluster(deployment), vec![inspection])
             }
             DeploymentKind::Sentinels => {
@@ -289,7 +337,7 @@ impl LazyServers {
                 let inspection = inspect_connection(hosted.primary());
                 (Running::Hosted(Box::new(hosted)), vec![inspection])
             }
-        })
+        }
     }
 
     fn endpoint(&self) -> Endpoint {
@@ -297,7 +345,14 @@ impl LazyServers {
             Protocol::Resp2 => "",
             Protocol::Resp3 => "?protocol=resp3",
         };
-        match &self.started().0 {
+        let Started { running, proxies, .. } = self.started();
+        match running {
+            Running::Replicated(_) if let [proxy] = &proxies[..] => {
+                Endpoint::Url(proxy.url() + query)
+            }
+            Running::Quorum(_) if !proxies.is_empty() => {
+                Endpoint::Quorum(proxies.iter().map(|proxy| proxy.url() + query).collect())
+            }
             Running::Server(server) => Endpoint::Url(server.url() + query),
             Running::Cluster(cluster) => {
                 Endpoint::Cluster(cluster.urls().into_iter().map(|url| url + query).collect())
@@ -323,7 +378,7 @@ impl LazyServers {
             let reply = reply.and_then(|reply| Ok(redis::from_redis_value(reply)?));
             reply.unwrap_or_else(|error| panic!("inspecting the server: {error}"))
         };
-        self.started().1.iter().map(query).collect()
+        self.started().inspection.iter().map(query).collect()
     }
 
     fn run(&self, command: &redis::Cmd) {
@@ -333,6 +388,15 @@ impl LazyServers {
 
 fn inspect_connection(server: &Server) -> InspectionConnection {
     Mutex::new(Box::new(server.cli()))
+}
+
+/// Connects to the nodes themselves, also if they announce their proxies.
+fn inspect_cluster(cluster: &Cluster) -> redis::RedisResult<InspectionConnection> {
+    let local = |port| NodeAddress::new("127.0.0.1", port);
+    let pairs = cluster.proxies().iter().zip(cluster.nodes());
+    let map = pairs.map(|(proxy, node)| (local(proxy.port()), local(node.port()))).collect();
+    let client = ClusterClient::builder(cluster.nodes().iter().map(Server::url));
+    Ok(Mutex::new(Box::new(client.node_address_map(map).build()?.get_connection()?)))
 }
 
 /// twemproxy closes a connection at `CLIENT SETINFO`, which redis-rs sends by default.

@@ -6,7 +6,7 @@ use libtest_mimic::{Arguments, Trial};
 use tairlock_tests::{
     conformance::{self, Context},
     driver::{self, Driver},
-    targets,
+    targets::{self, ROUND_TRIPS},
     test_server::TestServer,
 };
 
@@ -37,6 +37,13 @@ fn main() -> ExitCode {
         };
         for driver in drivers.iter().filter(|driver| runs_on(driver.name())) {
             trials.extend(trials_of(server, &test_server, driver, |_| None));
+        }
+    }
+    let round_trips = if is_full { &ROUND_TRIPS[..] } else { &ROUND_TRIPS[..1] };
+    for (server, test_server) in round_trips.iter().copied().flat_map(targets::distant_servers) {
+        let test_server = Arc::new(test_server);
+        for driver in drivers.iter().filter(|it| ["tokio", "blocking"].contains(&it.name())) {
+            trials.extend(trials_of(&server, &test_server, driver, |_| None));
         }
     }
     for target in targets::hosted_servers() {

@@ -15,7 +15,7 @@ use crate::driver::Config;
 /// Under contention and without faults, two holders never overlap.
 pub(super) fn one_holder_at_a_time(context: Context<'_>) {
     const THREADS: u32 = 8;
-    const ROUNDS: u32 = 40;
+    let rounds = context.rounds(40);
     let inside = AtomicU32::new(0);
     let count = AtomicU32::new(0);
     // Half of them share a client, the others have one each.
@@ -25,7 +25,7 @@ pub(super) fn one_holder_at_a_time(context: Context<'_>) {
             let client = if number % 2 == 0 { shared.another() } else { context.client() };
             let (inside, count) = (&inside, &count);
             scope.spawn(move || {
-                for _ in 0..ROUNDS {
+                for _ in 0..rounds {
                     let guard = take(&*client, &context.options("k").wait(60_000));
                     assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two holders");
                     // Read, then write: an update is lost if another holder is here.
@@ -38,7 +38,7 @@ pub(super) fn one_holder_at_a_time(context: Context<'_>) {
             });
         }
     });
-    assert_eq!(count.into_inner(), THREADS * ROUNDS);
+    assert_eq!(count.into_inner(), THREADS * rounds);
     assert!(context.test_server.is_released(&context.key("k")));
 }
 
@@ -101,13 +101,14 @@ pub(super) fn every_key_expires(context: Context<'_>) {
 
 /// A renewal uses the same unit as the grant: the key never lives longer than its TTL.
 pub(super) fn lease_is_renewed_while_its_guard_lives(context: Context<'_>) {
-    let guard = take(&*context.client(), &context.options("k").ttl(900));
-    assert_eq!(guard.lease().wait_lost(Duration::from_millis(2_000)), None);
+    let ttl = context.ttl(900);
+    let guard = take(&*context.client(), &context.options("k").ttl(ttl));
+    assert_eq!(guard.lease().wait_lost(Duration::from_millis(2 * ttl + 200)), None);
     assert!(guard.lease().is_held());
     let stored = context.test_server.get(&context.key("k"));
     assert_eq!(stored.as_deref(), Some(guard.lease().token().as_bytes()));
     assert!(
-        context.test_server.ttl(&context.key("k")).expect("there") <= Duration::from_millis(900)
+        context.test_server.ttl(&context.key("k")).expect("there") <= Duration::from_millis(ttl)
     );
     assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
 }
@@ -124,6 +125,7 @@ pub(super) fn validity_is_shorter_than_the_ttl(context: Context<'_>) {
 pub(super) fn any_bytes_are_a_valid_key(context: Context<'_>) {
     let client = context.client();
     let mut keys: Vec<Vec<u8>> = (0..=255).map(|byte| vec![byte]).collect();
+    keys.truncate(context.rounds(256) as usize);
     keys.extend([b"a}b{c".to_vec(), b"{}".to_vec(), b"\r\n$1\r\n".to_vec(), vec![0; 300]]);
     for bytes in keys {
         let key = [context.name.as_bytes(), b":", &bytes[..]].concat();

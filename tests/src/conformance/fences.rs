@@ -78,12 +78,13 @@ pub(super) fn fence_is_issued_only_on_request(context: Context<'_>) {
 /// A fenced lock is a lock like any other: renewed, kept from others, and from itself.
 pub(super) fn fenced_lock_excludes_and_is_renewed(context: Context<'_>) {
     let (client, other) = (context.client(), context.client());
-    let guard = take(&*client, &context.options("k").fenced().ttl(900));
+    let ttl = context.ttl(900);
+    let guard = take(&*client, &context.options("k").fenced().ttl(ttl));
     super::assert_busy(&*other, &context.options("k").fenced());
     super::assert_busy(&*other, &context.options("k"));
-    assert_eq!(guard.lease().wait_lost(Duration::from_millis(1_500)), None);
+    assert_eq!(guard.lease().wait_lost(Duration::from_millis(ttl + 600)), None);
     let left = context.test_server.ttl(&context.key("k")).expect("it is there");
-    assert!(left <= Duration::from_millis(900), "{left:?}");
+    assert!(left <= Duration::from_millis(ttl), "{left:?}");
     assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
     assert!(!context.test_server.exists(&context.key("k")));
 

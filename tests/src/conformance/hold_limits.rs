@@ -15,7 +15,9 @@ const SOON: Duration = Duration::from_secs(10);
 /// RedLock.net#68: renewed without limit while the body is stuck.
 pub(super) fn max_hold_ends_a_stuck_lease(context: Context<'_>) {
     let client = context.client();
-    let options = context.options("k").ttl(1_500).max_hold(2_000);
+    let ttl = context.ttl(1_500);
+    let max_hold = ttl + ttl / 3;
+    let options = context.options("k").ttl(ttl).max_hold(max_hold);
     let began = Instant::now();
     let guard = take(&*client, &options);
     let waiting = client.another();
@@ -24,12 +26,15 @@ pub(super) fn max_hold_ends_a_stuck_lease(context: Context<'_>) {
         let next = scope.spawn(|| take(&*waiting, &context.options("k").wait(10_000)));
         assert_eq!(guard.lease().wait_lost(SOON), Some(LossReason::MaxHold));
         let held = began.elapsed();
-        assert!(held >= Duration::from_millis(1_900), "not before: {held:?}");
+        assert!(held >= Duration::from_millis(max_hold - 100), "not before: {held:?}");
         assert!(!guard.lease().is_held() && guard.lease().remaining().is_zero());
         let next = next.join().expect("the waiter");
-        // The last renewal was at 1.5 s or later, so that the key had more than a second to live.
+        // The last renewal was after one TTL or later, so that the key had two thirds of that to live.
         let served = began.elapsed();
-        assert!(served < Duration::from_millis(2_900), "released, not expired: {served:?}");
+        assert!(
+            served < Duration::from_millis(max_hold + ttl * 3 / 5),
+            "released, not expired: {served:?}"
+        );
         assert_eq!(guard.lease().state(), LeaseState::Lost(LossReason::MaxHold));
         assert!(matches!(guard.release().expect("release"), ReleaseOutcome::HeldByOther));
         assert!(next.lease().is_held(), "untouched by the previous holder");
@@ -74,12 +79,13 @@ pub(super) fn early_drop_retains_the_key_for_min_hold(context: Context<'_>) {
     let client = context.client();
     let asked = Instant::now();
     // Longer than the TTL, too.
-    let guard = take(&*client, &context.options("k").ttl(900).min_hold(1_200).wait(1_000));
+    let ttl = context.ttl(900);
+    let guard = take(&*client, &context.options("k").ttl(ttl).min_hold(ttl + 300).wait(1_000));
     drop(guard);
     // The next waiter of the same client.
     let next = take(&*client, &context.options("k").wait(10_000));
     let held = asked.elapsed();
-    assert!(held >= Duration::from_millis(1_190), "free before its time: {held:?}");
+    assert!(held >= Duration::from_millis(ttl + 290), "free before its time: {held:?}");
     assert_eq!(next.release().expect("release"), ReleaseOutcome::Released);
 }
 

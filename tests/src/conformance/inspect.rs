@@ -77,10 +77,11 @@ pub(super) fn force_release_ends_the_lease(context: Context<'_>) {
     let config = Config { label: Some("stuck"), ..Config::default() };
     let (holder, operator) = (context.client_with(&config), context.client());
     assert_eq!(operator.force_release(&context.key("k")).expect("free"), None);
-    let guard = take(&*holder, &context.options("k").ttl(600));
+    let ttl = context.ttl(600);
+    let guard = take(&*holder, &context.options("k").ttl(ttl));
     let was = operator.force_release(&context.key("k")).expect("taken").expect("it was held");
     assert_eq!((was.label(), was.is_own()), (Some("stuck"), false));
-    assert!(was.remaining().is_some_and(|left| left <= Duration::from_millis(600)));
+    assert!(was.remaining().is_some_and(|left| left <= Duration::from_millis(ttl)));
     assert!(!context.test_server.exists(&context.key("k")));
     assert_eq!(guard.lease().wait_lost(SOON), Some(LossReason::KeyMissing));
     assert_eq!(guard.release().expect("release"), ReleaseOutcome::Expired);

@@ -19,6 +19,8 @@ mod values;
 mod versions;
 mod ways;
 
+use std::time::Duration;
+
 pub use self::capability::Capability;
 use crate::{
     driver::{Config, Driver, ElectionOptions, LockOptions, TestClient, TestGuard, ValueOptions},
@@ -47,8 +49,11 @@ impl Context<'_> {
     /// A new client.
     #[must_use]
     pub fn client_with(&self, config: &Config) -> Box<dyn TestClient> {
+        // As the guide asks of a client at a distance.
+        let needed = self.test_server.round_trip() * 12;
+        let response = config.response.or((needed > Duration::from_secs(1)).then_some(needed));
         self.driver
-            .client(self.test_server, config)
+            .client(self.test_server, &Config { response, ..config.clone() })
             .unwrap_or_else(|error| panic!("connecting: {error}"))
     }
 
@@ -58,11 +63,24 @@ impl Context<'_> {
         format!("{}:{key}", self.name).into_bytes()
     }
 
-    /// A TTL of so many milliseconds; longer where several servers must reply in a part of it.
+    /// A TTL of so many milliseconds; longer where several servers, or distant ones, must reply in a part of it.
     #[must_use]
     pub fn ttl(&self, ms: u64) -> u64 {
         let needs_several = self.test_server.is_quorum() || self.test_server.confirm().is_some();
-        if needs_several { ms.max(900) } else { ms }
+        let ttl = if needs_several { ms.max(900) } else { ms };
+        ttl.max(self.round_trips(24))
+    }
+
+    /// The milliseconds that so many round trips take at the server's distance.
+    #[must_use]
+    pub fn round_trips(&self, count: u32) -> u64 {
+        u64::try_from((self.test_server.round_trip() * count).as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// The number of rounds of a loop; an eighth of `count` at a distance, where each one takes hundreds of times as long.
+    #[must_use]
+    pub fn rounds(&self, count: u32) -> u32 {
+        if self.test_server.round_trip().is_zero() { count } else { count.div_ceil(8) }
     }
 
     /// A request for this trial's key called `key`.

@@ -23,7 +23,7 @@ fn scale(context: ValueContext<'_>) -> (u64, u64) {
         (threads.parse().expect("a number of threads"), each.parse().expect("a number of rounds"))
     });
     // Twice the clients meet more conflicts, and pause after them.
-    numbers.unwrap_or((8, if context.takes_turns { 20 } else { 100 }))
+    numbers.unwrap_or((8, context.rounds(if context.takes_turns { 20 } else { 100 }).into()))
 }
 
 fn number(bytes: &[u8]) -> u64 {
@@ -141,7 +141,7 @@ fn watch(value: &dyn Value, over: &AtomicBool) {
 /// An expiry or a removal between reading and writing is a conflict.
 pub(super) fn no_increment_is_lost_to_removals(context: ValueContext<'_>) {
     const WRITERS: u64 = 6;
-    let each = if context.takes_turns { 15 } else { 60 };
+    let each = u64::from(context.rounds(if context.takes_turns { 15 } else { 60 }));
     let (removed, over) = (AtomicU64::new(0), AtomicBool::new(false));
     let versions = Mutex::new(HashSet::new());
     let take = |nth: usize, value: &dyn Value, short: &dyn Value| {

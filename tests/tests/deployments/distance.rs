@@ -8,6 +8,7 @@ use tairlock_tests::{
     deployment::{Cluster, Replicated},
     driver::{BlockingDriver, Config, Driver, LockOptions, TestClient},
     real_time::{await_renewal, scaled, scaled_ms, wait_until},
+    targets::ROUND_TRIPS,
     test_server::{Endpoint, TestServer},
 };
 
@@ -22,8 +23,6 @@ for_either_driver!(
     leases_rejoin_an_empty_member_together,
     silent_connections_cost_one_timeout,
 );
-
-const ROUND_TRIPS: [Duration; 2] = [Duration::from_millis(30), Duration::from_millis(150)];
 
 /// Returns a client with the default timeouts, or longer ones on a busy machine.
 fn client(driver: &dyn Driver, at: Endpoint) -> Box<dyn TestClient> {
