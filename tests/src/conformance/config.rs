@@ -11,7 +11,7 @@ use crate::driver::{Config, LockOptions, TestClient};
 pub(super) fn foreign_type_is_an_error(context: Context<'_>) {
     let client = context.client();
     context.test_server.put_foreign(&context.key("k"));
-    for options in [context.options("k"), context.options("k").wait(200 + context.round_trips(8))] {
+    for options in [context.options("k"), context.options("k").wait(context.ttl(200))] {
         match client.acquire(&options) {
             Err(error @ Error::Backend { .. }) => {
                 assert!(!error.is_busy() && !error.is_transient());

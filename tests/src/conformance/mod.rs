@@ -24,8 +24,12 @@ use std::time::Duration;
 pub use self::capability::Capability;
 use crate::{
     driver::{Config, Driver, ElectionOptions, LockOptions, TestClient, TestGuard, ValueOptions},
+    real_time::scaled,
     test_server::TestServer,
 };
+
+/// The shortest TTL at a distance, in milliseconds: what the guide asks for at a round trip of 150 ms.
+const DISTANT_TTL: u64 = 3_600;
 
 /// The context of a case: a server, a driver, and a key prefix that no other trial uses.
 #[derive(Clone, Copy)]
@@ -49,11 +53,12 @@ impl Context<'_> {
     /// A new client.
     #[must_use]
     pub fn client_with(&self, config: &Config) -> Box<dyn TestClient> {
-        // As the guide asks of a client at a distance.
-        let needed = self.test_server.round_trip() * 12;
-        let response = config.response.or((needed > Duration::from_secs(1)).then_some(needed));
+        // At a distance: the default or what the guide asks for, and more on a busy machine.
+        let needed = (self.test_server.round_trip() * 12).max(Duration::from_secs(1));
+        let limit = self.is_distant().then(|| scaled(needed));
+        let (response, connect) = (config.response.or(limit), config.connect.or(limit));
         self.driver
-            .client(self.test_server, &Config { response, ..config.clone() })
+            .client(self.test_server, &Config { response, connect, ..config.clone() })
             .unwrap_or_else(|error| panic!("connecting: {error}"))
     }
 
@@ -67,20 +72,23 @@ impl Context<'_> {
     #[must_use]
     pub fn ttl(&self, ms: u64) -> u64 {
         let needs_several = self.test_server.is_quorum() || self.test_server.confirm().is_some();
-        let ttl = if needs_several { ms.max(900) } else { ms };
-        ttl.max(self.round_trips(24))
+        match (self.is_distant(), needs_several) {
+            (true, _) => ms.max(DISTANT_TTL),
+            (false, true) => ms.max(900),
+            (false, false) => ms,
+        }
     }
 
-    /// The milliseconds that so many round trips take at the server's distance.
+    /// Whether a proxy delays the server's replies.
     #[must_use]
-    pub fn round_trips(&self, count: u32) -> u64 {
-        u64::try_from((self.test_server.round_trip() * count).as_millis()).unwrap_or(u64::MAX)
+    pub fn is_distant(&self) -> bool {
+        !self.test_server.round_trip().is_zero()
     }
 
     /// The number of rounds of a loop; an eighth of `count` at a distance, where each one takes hundreds of times as long.
     #[must_use]
     pub fn rounds(&self, count: u32) -> u32 {
-        if self.test_server.round_trip().is_zero() { count } else { count.div_ceil(8) }
+        if self.is_distant() { count.div_ceil(8) } else { count }
     }
 
     /// A request for this trial's key called `key`.

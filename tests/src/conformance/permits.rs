@@ -244,7 +244,7 @@ pub(super) fn permits_have_holders_fences_and_hold_limits(context: Context<'_>) 
     assert!(!first.lease().is_held(), "a guard of this client learns it at once");
     assert_eq!(second.release().expect("release"), ReleaseOutcome::Expired);
 
-    let retained = take(&*one, &context.options("k").part(Part::Write).min_hold(400));
+    let retained = take(&*one, &context.options("k").part(Part::Write).min_hold(context.ttl(400)));
     assert!(matches!(retained.release(), Ok(ReleaseOutcome::Retained { .. })));
     assert_busy(&*two, &context.options("k").part(Part::Read));
     drop(take(&*two, &context.options("k").part(Part::Read).wait(60_000)));
