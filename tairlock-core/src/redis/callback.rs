@@ -63,10 +63,7 @@ impl<T: Clone + Send + Sync + 'static> Callback<T> {
                 *self.last() = Last { value: Some(value.clone()), error: None };
                 Ok(value)
             }
-            Err(cause) => {
-                let text = format!("the callback `{}` failed: {cause}", self.name);
-                self.fail(address, BackendError::new(BackendErrorKind::Auth, text))
-            }
+            Err(cause) => self.fail(address, BackendErrorKind::Auth, &format!("failed: {cause}")),
         }
     }
 
@@ -94,18 +91,15 @@ impl<T: Clone + Send + Sync + 'static> Callback<T> {
         let limit = if self.last_value().is_some() { limit / 2 } else { limit - limit / 8 };
         match timeout(io, limit, finished(&self.start(address))).await {
             Some(called) => called.or_else(|error| self.last_value().ok_or(error)),
-            None => self.fail(address, self.late()),
+            None => {
+                let text = "did not return in time; raise `connect_timeout`";
+                self.fail(address, BackendErrorKind::Unreachable, text)
+            }
         }
     }
 
-    /// Returns the error of a call that outlasts its limit.
-    pub(super) fn late(&self) -> BackendError {
-        let name = self.name;
-        let text = format!("the callback `{name}` did not return in time; raise `connect_timeout`");
-        BackendError::new(BackendErrorKind::Unreachable, text)
-    }
-
-    fn fail(&self, address: &str, error: BackendError) -> Result<T, BackendError> {
+    fn fail(&self, address: &str, kind: BackendErrorKind, what: &str) -> Result<T, BackendError> {
+        let error = BackendError::new(kind, format!("the callback `{}` {what}", self.name));
         let is_first = self.last().error.replace(error.clone()).is_none();
         let last = self.last_value();
         if is_first && last.is_some() {

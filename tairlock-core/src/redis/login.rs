@@ -1,6 +1,11 @@
 //! [`Access`] and [`Login`]: the passwords and certificates that change while a client lives.
 
-use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    net::IpAddr,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use redis::{Client, ConnectionAddr, RedisResult};
 
@@ -16,6 +21,7 @@ use crate::{
     dialect::{self, Batch},
     driver::{Io, finished, timeout},
     proto::Address,
+    sync::lock_ignoring_poison,
     time::{self, Timestamp},
 };
 
@@ -139,6 +145,7 @@ impl Access {
         Login {
             credentials: credentials.map(|function| Callback::new(name, function)),
             certificates: self.certificates.as_ref().map(|it| Callback::new("certificates", it)),
+            rejected_at: Mutex::default(),
         }
     }
 }
@@ -190,6 +197,8 @@ impl Issued {
 pub struct Login {
     credentials: Option<Arc<Callback<Issued>>>,
     certificates: Option<Arc<Callback<Client>>>,
+    /// The time of the first rejection since the server has last accepted a login.
+    rejected_at: Mutex<Option<Timestamp>>,
 }
 
 impl Login {
@@ -230,20 +239,39 @@ impl Login {
         Some(newer()?.or_user(current.credentials.user.as_deref()))
     }
 
-    /// Waits for the end of a call of the callback that begins now or later, after the server has rejected a login.
+    pub(crate) fn on_accepted(&self) {
+        *lock_ignoring_poison(&self.rejected_at) = None;
+    }
+
+    /// Takes the `error` of a new connection that has used `issued`. Returns `Ok` if the caller is to try again at once.
     ///
-    /// Without it, a valid password is reported as wrong: a call reads the old one, the process is stopped, the password is
-    /// rotated, and each login gets the result of that call, or falls back on it.
-    pub(crate) async fn refresh(&self, io: &dyn Io, limit: Duration) -> Result<(), BackendError> {
-        let Some(callback) = &self.credentials else { return Ok(()) };
-        let Some(last) = callback.last_value() else { return Ok(()) };
-        let calling = async {
-            let now = time::now();
-            if finished(&callback.start(&last.address)).await.is_ok_and(|it| it.asked_at < now) {
-                drop(finished(&callback.start(&last.address)).await);
-            }
+    /// Only credentials that were asked for after a rejection count as wrong. Otherwise a valid rotation fails calls: the callback
+    /// reads the old password, the process is stopped, the password is rotated, and each login gets the result of that call, or
+    /// falls back on it.
+    pub(crate) fn on_failed(
+        &self,
+        error: BackendError,
+        issued: Option<&Issued>,
+    ) -> Result<(), BackendError> {
+        let (Some(callback), Some(issued), BackendErrorKind::Auth) =
+            (&self.credentials, issued, error.kind())
+        else {
+            return Err(error);
         };
-        timeout(io, limit - limit / 8, calling).await.ok_or_else(|| callback.late())
+        let mut rejected_at = lock_ignoring_poison(&self.rejected_at);
+        let Some(first) = *rejected_at else {
+            *rejected_at = Some(time::now());
+            return Ok(());
+        };
+        match callback.last_error() {
+            _ if issued.asked_at >= first => Err(error),
+            None => Ok(()),
+            Some(late) if late.is_transient() => {
+                let text = format!("the server rejected the last password, and {late}");
+                Err(BackendError::new(late.kind(), text))
+            }
+            Some(_) => Err(error),
+        }
     }
 
     /// Returns whether `error` may end with the next credentials of the callback.

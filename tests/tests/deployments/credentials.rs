@@ -1,8 +1,18 @@
 //! Passwords that change while clients hold locks.
 
-use std::{fs, io::Write, path::PathBuf, process::Command, time::Duration};
+use std::{
+    fs,
+    io::{self, Write},
+    path::PathBuf,
+    process::Command,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
-use tairlock::{BackendErrorKind, Error, LossReason};
+use tairlock::{BackendErrorKind, Credentials, Error, LossReason};
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     deployment::Sentinels,
@@ -217,7 +227,9 @@ fn late_callback_is_no_wrong_password(driver: &dyn Driver) {
     wait_until("an error that names the callback", || {
         let error = client.inspect(b"k").expect_err("no login");
         assert!(error.is_transient(), "{error}");
-        error.to_string().contains("the callback `credentials` did not return in time")
+        error.to_string().contains(
+            "rejected the last password, and the callback `credentials` did not return in time",
+        )
     });
     let mut pipe = fs::File::create(file.path()).expect("the pipe");
     file.write("secret-1");
@@ -225,6 +237,20 @@ fn late_callback_is_no_wrong_password(driver: &dyn Driver) {
     pipe.write_all(b"secret-0").expect("a reader");
     drop(pipe);
     drop(take(&*client, &LockOptions::new("k").wait(10_000)));
+}
+
+/// Each call may take a good part of a lease.
+#[test]
+fn rotation_during_a_login_costs_one_further_call() {
+    let (server, calls) = (with_user().start().expect("a server"), Arc::new(AtomicUsize::new(0)));
+    let counted = Arc::clone(&calls);
+    let callback = move |_: &str| {
+        let is_first = counted.fetch_add(1, Ordering::SeqCst) == 0;
+        Ok::<_, io::Error>(Credentials::new(if is_first { "outdated" } else { "secret-0" }))
+    };
+    let builder = tairlock_sync::Client::builder().url(url(&server)).connect_timeout(HANG_TIMEOUT);
+    let _client = builder.credentials(callback).build().expect("a client");
+    assert_eq!(calls.load(Ordering::SeqCst), 2);
 }
 
 fn errors_name_the_callback_and_show_no_password(driver: &dyn Driver) {

@@ -99,15 +99,14 @@ impl RedisConnection {
     pub async fn open(endpoint: &Arc<Endpoint>, is_background: bool) -> Result<Self, BackendError> {
         let open = async |deadline: Timestamp| {
             let began = time::now();
-            let mut connection = match Self::open_detected(endpoint, is_background, deadline).await
-            {
-                // The password may have changed between the callback and the login.
-                Err(error) if endpoint.login.may_cure(&error) => {
-                    endpoint.login.refresh(endpoint.io(), deadline.since(time::now())).await?;
-                    Self::open_detected(endpoint, is_background, deadline).await?
+            let mut connection = loop {
+                let mut issued = None;
+                match Self::open_detected(endpoint, is_background, deadline, &mut issued).await {
+                    Ok(connection) => break connection,
+                    Err(error) => endpoint.login.on_failed(error, issued.as_ref())?,
                 }
-                opened => opened?,
             };
+            endpoint.login.on_accepted();
             if let Some(member) = &endpoint.settings.member {
                 let replies = connection.send(dialect::server_info(), deadline).await?;
                 connection.server_id = dialect::parse_run_id(replies.first())?;
@@ -120,25 +119,24 @@ impl RedisConnection {
         opened.map_err(|error| error.with_address(&endpoint.address()))
     }
 
-    /// A proxy may close the first connections at a command that it does not know.
+    /// A proxy may close the first connections at a command that it does not know. `issued` receives the credentials of the last one.
     async fn open_detected(
         endpoint: &Arc<Endpoint>,
         is_background: bool,
         deadline: Timestamp,
+        issued: &mut Option<Issued>,
     ) -> Result<Self, BackendError> {
         loop {
             let generation = endpoint.failovers.generation();
-            let (wire, client, issued) = match &endpoint.source {
-                Source::Given(given) => {
-                    (given.wire(deadline.since(time::now())).await?, None, None)
-                }
+            let (wire, client) = match &endpoint.source {
+                Source::Given(given) => (given.wire(deadline.since(time::now())).await?, None),
                 _ => {
                     let located = endpoint.locate(deadline).await?;
-                    let wire = dial(endpoint, &located, is_background, deadline).await?;
-                    (wire, Some(located.client), located.issued)
+                    issued.clone_from(&located.issued);
+                    (dial(endpoint, &located, is_background, deadline).await?, Some(located.client))
                 }
             };
-            let connection = Self::new(wire, endpoint, generation, issued);
+            let connection = Self::new(wire, endpoint, generation, issued.clone());
             if let Source::Sentinels(..) = endpoint.source {
                 connection.check_role(deadline).await?;
             }
