@@ -69,6 +69,8 @@ pub(super) struct PendingRequest {
     pub(super) op: Op,
     channel: usize,
     timeout: Duration,
+    /// Whether it is an acquire, and a member has not acknowledged the release of an earlier request.
+    owes_release: bool,
     began: Timestamp,
     lost_time: Duration,
     /// The number of members that granted or renewed, for the mutations.
@@ -98,6 +100,8 @@ impl Simulation {
         timeout: Duration,
     ) {
         let unacked = self.channels[channel].unacked.clone();
+        let owes_release =
+            matches!(op, Op::Acquire { .. }) && unacked != UnackedReleases::none(self.quorum);
         let machine = QuorumRequest::new(&op, self.quorum, timeout, unacked);
         self.next += 1;
         let client = &self.clients[owner.client()];
@@ -110,6 +114,7 @@ impl Simulation {
             op,
             channel,
             timeout,
+            owes_release,
             began,
             lost_time,
             acked,
@@ -143,10 +148,10 @@ impl Simulation {
         let took = client.clock.at(self.now).since(pending.began);
         let paused = client.lost_time > pending.lost_time;
         let each = pending.timeout / 3;
-        // Two timeouts, and the short linger for further replies.
-        let bound = each * 2 + each / 10 + Duration::from_micros(10);
-        if !paused && took > bound {
-            self.report("two timeouts", || {
+        // The vote, its rollback, and the short linger for further replies. An earlier release is a third step.
+        let bound = if pending.owes_release { pending.timeout } else { each * 2 + each / 10 };
+        if !paused && took > bound + Duration::from_micros(10) {
+            self.report("one timeout for each step", || {
                 format!("{:?} took {took:?} of {each:?} for each server", pending.op)
             });
         }

@@ -65,18 +65,20 @@ impl AcquireVote {
     pub(super) fn on_stale_release(
         &mut self,
         node: usize,
-        answered: bool,
+        error: Option<BackendError>,
         time: bool,
     ) -> Option<Op> {
         if self.rollback.is_some() {
             return None;
         }
-        if answered && time {
+        if error.is_none() && time {
             self.votes[node] = Vote::Pending;
             let (key, token, ttl) = (self.key.clone(), self.token.clone(), self.ttl);
             return Some(Op::Acquire { key, token, ttl });
         }
-        let text = "the server has not acknowledged an earlier release in time, and got no acquire";
+        // A new error, because it is not ambiguous: the member got no acquire.
+        let late = || "a server acknowledged the end of an earlier attempt too late".to_owned();
+        let text = error.map_or_else(late, |error| error.to_string());
         self.votes[node] = Vote::Failed(BackendError::new(BackendErrorKind::Timeout, text));
         None
     }

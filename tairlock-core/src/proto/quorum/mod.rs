@@ -83,8 +83,8 @@ impl Quorum {
         Err(no_quorum(self, errors.iter(), false))
     }
 
-    /// Returns the timeout of one server, as a part of the operation's timeout. A request that is rolled back takes
-    /// twice as long.
+    /// Returns the timeout of one server, as a part of the operation's timeout. An acquire has up to three steps: the release of an
+    /// earlier request, the vote, and its rollback.
     fn member_timeout(timeout: Duration) -> Duration {
         timeout / 3
     }
@@ -121,7 +121,7 @@ impl MemberIds {
 
 /// Releases that a member has not acknowledged, by member. No other operation is sent to that member until
 /// its release is acknowledged.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnackedReleases(Vec<Option<Token>>);
 
 impl UnackedReleases {
@@ -281,7 +281,11 @@ impl StateMachine for QuorumRequest {
             self.next_id += 1;
             let id = RequestId(self.next_id);
             self.in_flight.push(InFlight { id, node, op: op.clone() });
-            return Step::Send { id, channel: node, op, timeout: self.until.since(now) };
+            // An acquire that follows the release of an earlier request still has its whole time.
+            let is_vote = matches!((&self.vote, &op), (QuorumOp::Acquire(_), Op::Acquire { .. }));
+            let timeout =
+                if is_vote && !self.again[node] { self.timeout } else { self.until.since(now) };
+            return Step::Send { id, channel: node, op, timeout };
         }
         // Every request in flight has its own timeout.
         let until = self.linger.unwrap_or(Timestamp::NEVER);
@@ -332,7 +336,7 @@ impl StateMachine for QuorumRequest {
                     acquire.next()
                 } else {
                     let time = now < self.until;
-                    if let Some(op) = acquire.on_stale_release(node, reply.is_ok(), time) {
+                    if let Some(op) = acquire.on_stale_release(node, reply.err(), time) {
                         return self.to_send.push((node, op));
                     }
                     acquire.next()

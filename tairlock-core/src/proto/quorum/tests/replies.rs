@@ -129,6 +129,24 @@ fn late_acknowledgement_starts_no_acquire() {
     }
 }
 
+/// Otherwise a distant member that is up would count as failed, and a busy lock as an outage while another one is down.
+#[test]
+fn earlier_release_takes_no_time_from_the_acquire() {
+    let mut round = Round::with_unacked(&acquire("a"), Some("earlier"));
+    round.now = at(90);
+    round.reply(2, Ok(Response::Released));
+    assert_eq!(round.open.last().map(|open| (open.0, open.3)), Some((2, TIMEOUT / 3)));
+}
+
+#[test]
+fn failed_earlier_release_is_named() {
+    let mut round = Round::with_unacked(&acquire("a"), Some("earlier"));
+    let refused = |text: &str| Err(BackendError::new(BackendErrorKind::Unreachable, text));
+    round.replies([Ok(Response::Busy), refused("b: refused"), refused("c: refused")]);
+    let text = round.output.unwrap().unwrap_err().to_string();
+    assert!(text.ends_with("b: refused; c: refused"), "{text}");
+}
+
 #[test]
 fn member_that_got_no_acquire_is_not_busy() {
     let mut round = Round::with_unacked(&acquire("a"), Some("earlier"));
