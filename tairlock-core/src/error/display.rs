@@ -77,11 +77,13 @@ pub(super) struct LossRemedy(pub(super) LossReason);
 impl fmt::Display for LossRemedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            LossReason::Expired => f.write_str("; renew it (`renew`), or set a longer `ttl`"),
+            LossReason::Expired => f.write_str(
+                "; renew it (`renew`), or set a `ttl` that outlasts pauses of the process",
+            ),
             LossReason::Unreachable => f.write_str("; set a `ttl` that outlasts an outage"),
             LossReason::MaxHold => f.write_str("; finish sooner, or raise `max_hold`"),
             LossReason::LoginRejected => {
-                f.write_str("; provide passwords that change by `credentials`")
+                f.write_str("; provide the current password by `credentials`")
             }
             LossReason::HeldByOther | LossReason::KeyMissing => Ok(()),
         }

@@ -43,8 +43,10 @@ pub fn login_refusal(client: &Client, timeout: Duration) -> Option<BackendError>
             Some(BackendError::new(BackendErrorKind::Unreachable, text))
         }
         Ok(Value::ServerError(error)) if has_no_password(&error) => {
-            let text =
-                format!("{}: the server has no password; remove it from the URL", address(info));
+            let text = format!(
+                "{}: the server has no password; remove it from the URL, or name its user",
+                address(info)
+            );
             Some(BackendError::new(BackendErrorKind::Auth, text))
         }
         Ok(reply) => too_many_clients(client, reply),

@@ -126,7 +126,7 @@ impl<A: Accessible> ValueAccess<A> {
     /// Gives up the reply under way as lost, because whoever sent the request has gone.
     pub(super) fn lose_reply(&mut self, now: Timestamp) {
         if let State::InFlight(_) = self.state {
-            let text = "the task that sent the request has ended or was not run";
+            let text = "the caller that sent the request was cancelled or paused";
             self.failed(BackendError::ambiguous(BackendErrorKind::Timeout, text), now);
         }
     }
