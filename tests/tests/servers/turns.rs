@@ -231,9 +231,12 @@ fn assert_turns<C: Sync>(
     let mut lapses = 0;
     for (at, turn) in turns.iter().enumerate() {
         let next = &turns[at + 1..][..turn.queue.len()];
-        if !next.iter().map(|it| it.holder).eq(&turn.queue) {
-            // On a busy machine, a waiter may miss its offer.
-            assert!(next.iter().any(|it| it.pause >= MIN_OFFER), "after turn {at}: {turns:?}");
+        let mut places = next.iter().zip(&turn.queue);
+        if let Some((early, _)) = places.find(|(it, waiter)| it.holder != *waiter) {
+            // On a busy machine, a waiter may miss its offer. It is passed then, and later returns to its place ahead of the others.
+            let so_far = turns[..=at].iter().rev();
+            let mut waited = so_far.take_while(|it| it.holder != early.holder).chain(next);
+            assert!(waited.any(|it| it.pause >= MIN_OFFER), "after turn {at}: {turns:?}");
             lapses += 1;
         }
     }
