@@ -6,6 +6,7 @@ mod folder;
 mod journal;
 mod twemproxy;
 
+use std::fs;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -233,6 +234,20 @@ impl Server {
         Ok(())
     }
 
+    /// Kills it, and starts it again without data. Even with `save ""`, a server loads the snapshot of a replica's last full
+    /// synchronization.
+    ///
+    /// # Errors
+    ///
+    /// [`Error`] if it does not come up.
+    pub fn restart_empty(&mut self) -> Result<(), Error> {
+        self.kill();
+        match fs::remove_file(self.dir.path().join("dump.rdb")) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
+            _ => self.restart(),
+        }
+    }
+
     fn end_by(&mut self, signal: Signal) {
         if !matches!(self.child.try_wait(), Ok(None)) {
             return;
@@ -269,7 +284,7 @@ fn start(
     let file = dir.path().join("server.conf");
     // Kept over a restart: the server may have rewritten it.
     if !file.exists() {
-        std::fs::write(&file, config.text(dir.path()))?;
+        fs::write(&file, config.text(dir.path()))?;
     }
     let mut command = process::command(binary);
     // The ports go last: they are the settings that another attempt changes.

@@ -464,3 +464,16 @@ fn dead_upstream_closes_the_connection() -> Result<()> {
     assert_eq!(error.kind(), ErrorKind::Io, "{error}");
     Ok(())
 }
+
+#[test]
+fn empty_restart_loads_no_snapshot() {
+    let mut server = Server::redis62().start().expect("a server");
+    let has_key = |server: &Server| -> bool {
+        cmd("EXISTS").arg("k").query(&mut server.cli()).expect("EXISTS")
+    };
+    redis::pipe().set("k", 1).cmd("SAVE").exec(&mut server.cli()).expect("a snapshot");
+    server.restart().expect("a restart");
+    assert!(has_key(&server));
+    server.restart_empty().expect("a restart");
+    assert!(!has_key(&server));
+}

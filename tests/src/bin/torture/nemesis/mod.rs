@@ -175,8 +175,7 @@ impl Nemesis {
         if command.exec(&mut server.cli()).is_err() {
             // The server admits no further client.
             let since = now();
-            server.kill();
-            server.restart()?;
+            server.restart_empty()?;
             self.record("server killed", format!("server {at}"));
             self.servers.await_whole()?;
             self.record_data_loss(since, None, false);

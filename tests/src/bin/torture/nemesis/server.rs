@@ -43,7 +43,7 @@ impl Nemesis {
             self.repair_after(Self::longest_lease(), Repair::StartServer(at));
             return Ok(());
         }
-        self.servers.server_mut(at).restart()?;
+        self.servers.server_mut(at).restart_empty()?;
         // A replica that restarts has lost nothing that its primary has.
         if at == 0 {
             self.record_data_loss(since, None, false);
