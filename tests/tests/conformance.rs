@@ -1,4 +1,4 @@
-//! The conformance suite on every test server and every driver, each case a named trial.
+//! The conformance suite on every test server and every driver, each case a named trial. `TAIRLOCK_FULL=1` runs every pair of the two.
 
 use std::{process::ExitCode, sync::Arc};
 
@@ -10,8 +10,10 @@ use tairlock_tests::{
     test_server::TestServer,
 };
 
-const SMOL_SERVERS: [&str; 5] = [
+/// A server of each shape. These run on both drivers.
+const SHAPES: [&str; 6] = [
     "memory",
+    "redis 7.0",
     "redis 7.0 resp3",
     "cluster of redis 7.0",
     "sentinels of redis 7.0",
@@ -26,16 +28,19 @@ fn main() -> ExitCode {
     let drivers = driver::all();
     let is_full = std::env::var_os("TAIRLOCK_FULL").is_some();
     let mut trials = Vec::new();
+    let has_tokio = drivers.iter().any(|driver| driver.name() == "tokio");
+    let mut turns = ["tokio", "tokio", "blocking", "blocking"].into_iter().cycle();
     for (server, test_server) in targets::test_servers() {
         let test_server = Arc::new(test_server);
-        // The async runtimes share all code above their sockets and timers. So tokio runs on every server, and the others
-        // on one of each shape.
+        // The drivers share all code above their sockets and timers, so they take turns on the other servers. Those are listed with
+        // RESP2 and then RESP3, so each driver meets each version, and both protocols. `.ci/run` gives smol a build of its own.
+        let turn = turns.next();
         let runs_on = |driver: &str| match driver {
-            "async-std" => is_full || ["memory", "redis 7.0"].contains(&server),
-            "smol" => is_full || SMOL_SERVERS.contains(&server),
-            _ => true,
+            "tokio" | "blocking" => SHAPES.contains(&server) || turn == Some(driver),
+            _ if has_tokio => ["memory", "redis 7.0"].contains(&server),
+            _ => SHAPES.contains(&server),
         };
-        for driver in drivers.iter().filter(|driver| runs_on(driver.name())) {
+        for driver in drivers.iter().filter(|driver| is_full || runs_on(driver.name())) {
             trials.extend(trials_of(server, &test_server, driver, |_| None));
         }
     }
