@@ -18,7 +18,7 @@ pub(super) struct Caller {
     pub(super) replies: usize,
     pub(super) began: Timestamp,
     pub(super) deadline: Timestamp,
-    /// Whether the task has looked at the deadline.
+    /// Whether the request has had its first check.
     pub(super) is_checked: bool,
     /// `None` once the request has an outcome. It then stays in its pipeline, because its replies must be skipped.
     pub(super) reply_to: Option<oneshot::Sender<Outcome>>,
@@ -34,9 +34,12 @@ impl Caller {
 
     /// Moves the deadline by as much as the first check is late. Otherwise: a request is queued, the program blocks its runtime
     /// beyond the deadline, and the request times out just after it is written, which also costs a healthy connection.
-    pub(super) fn on_check(&mut self, now: Timestamp) {
-        if !std::mem::replace(&mut self.is_checked, true) {
-            self.deadline = self.deadline + now.since(self.began + FIRST_CHECK);
+    ///
+    /// The `alarm` may be that of an older request. If it rings before this one's check is due, it does not count.
+    pub(super) fn on_check(&mut self, alarm: Timestamp, now: Timestamp) {
+        let due = alarm.max(self.began + FIRST_CHECK);
+        if !self.is_checked && now >= due {
+            (self.is_checked, self.deadline) = (true, self.deadline + now.since(due));
         }
     }
 

@@ -216,12 +216,13 @@ impl Shared {
     fn expire(&self, line: &mut Line, now: Timestamp) -> Result<(), BackendError> {
         let (mut late, mut alarm, mut oldest) = (Vec::new(), Timestamp::NEVER, Duration::ZERO);
         let mut queue = lock(&self.queue);
+        let rung = queue.alarm;
         queue.requests.retain(|(_, caller)| caller.is_waiting());
         let sent = line.sent.iter_mut().flat_map(|pipeline| &mut pipeline.callers);
         let queued = queue.requests.iter_mut().map(|(_, caller)| caller);
         for caller in sent.chain(queued).filter(|caller| caller.is_waiting()) {
             oldest = oldest.max(now.since(caller.began));
-            caller.on_check(now);
+            caller.on_check(rung, now);
             if caller.deadline <= now {
                 late.extend(caller.reply_to.take());
             } else {

@@ -170,6 +170,17 @@ fn stall_before_the_first_check_moves_the_deadline_once() {
 }
 
 #[test]
+fn alarm_of_another_request_is_not_the_first_check() {
+    let (shared, began) = (Shared::new(Box::new(Echo::default())), AsyncIo.now());
+    let mut request = request(&shared, echo("a"), LONG);
+    for rung in [began, began + 2 * LONG] {
+        assert!((&mut request).now_or_never().is_none());
+        shared.work(Waker::noop(), Some(rung));
+    }
+    assert!(request.now_or_never().is_none());
+}
+
+#[test]
 fn stall_before_the_first_check_does_not_use_up_an_own_timer() {
     runtime().block_on(async {
         let limit = 4 * FIRST_CHECK;
