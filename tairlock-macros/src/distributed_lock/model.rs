@@ -50,7 +50,7 @@ pub(crate) struct Lock {
 
 impl Lock {
     pub(crate) fn finishes_on_cancel(&self) -> bool {
-        self.options.on_cancel.as_ref().is_some_and(|provided| provided.value.finish)
+        self.options.finishes_on_cancel()
     }
 }
 
@@ -89,8 +89,7 @@ impl Model {
                 errors.at(option.name.span(), "the body would finish, but its result would not be stored: move `on_cancel` to `#[run_once]`");
             }
         }
-        let can_outlive = |it: &Options| it.on_cancel.as_ref().is_some_and(|it| it.value.finish);
-        if options.iter().any(can_outlive) {
+        if options.iter().any(Options::finishes_on_cancel) {
             for option in options.iter().filter_map(|options| options.reentrant.as_ref()) {
                 errors.at(
                     option.name.span(),

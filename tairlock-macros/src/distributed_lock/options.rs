@@ -41,3 +41,9 @@ option_table! {
     "or_else"   or_else:   OrElse,        "or_else = |error| Outcome::Busy",       ["on_error", "fallback", "default", "otherwise"];
     "crate"     krate:     Crate,         "crate = my_crate::tairlock",            ["crate_path", "path"];
 }
+
+impl Options {
+    pub(crate) fn finishes_on_cancel(&self) -> bool {
+        self.on_cancel.as_ref().is_some_and(|provided| provided.value.finish)
+    }
+}
