@@ -295,6 +295,17 @@ fn unknown_error_of_a_release_gets_one_retry() {
 }
 
 #[test]
+fn outage_does_not_use_up_the_retry_after_an_unknown_error() {
+    let mut manager = with_many_releases();
+    let down = Err(BackendError::new(BackendErrorKind::Unreachable, "connection refused"));
+    assert_eq!(requests(&mut manager, (at(0), at(1)), &down).len(), 1);
+    let unknown = Err(BackendError::ambiguous(BackendErrorKind::Server, "ERR unheard of"));
+    // One release probes the server, the others follow, and then all get their retry.
+    assert_eq!(requests(&mut manager, (at(1), at(9_000)), &unknown).len(), 3);
+    assert!(manager.is_idle());
+}
+
+#[test]
 fn unknown_error_of_a_guards_release_is_returned() {
     let mut kept = Leases::new();
     let (lease, handle) = kept.hold("a", 30_000, HoldLimits::default(), at(0));

@@ -62,6 +62,8 @@ pub(super) struct PendingRelease<R> {
     channel: Option<R>,
     members: MemberSet,
     failures: u32,
+    /// Whether the one retry after an unknown error is used up.
+    had_unknown_error: bool,
     /// The lease that learns the outcome, and then frees its ticket.
     lease: Option<Lease>,
     mark: Option<ReleaseMark>,
@@ -93,6 +95,7 @@ impl<R> PendingRelease<R> {
             channel: None,
             members: MemberSet::ALL,
             failures: 0,
+            had_unknown_error: false,
             lease: None,
             mark: None,
         }
@@ -150,7 +153,7 @@ impl<R> PendingRelease<R> {
     fn is_retried_after(&self, error: &BackendError) -> bool {
         // A release that was queued in another program's transaction may never run.
         let may_be_queued = error.kind() == BackendErrorKind::UnexpectedReply;
-        error.is_transient() || (error.is_ambiguous() && (may_be_queued || self.failures == 0))
+        error.is_transient() || (error.is_ambiguous() && (may_be_queued || !self.had_unknown_error))
     }
 
     /// Ends the release. `outcome` is `None` if the server has refused it.
@@ -378,6 +381,7 @@ impl<R: Clone> Releases<R> {
             now
         } else if release.is_retried_after(error) {
             release.failures = release.failures.saturating_add(1);
+            release.had_unknown_error |= !error.is_transient();
             now + backoff(self.limit, release.failures)
         } else {
             return release.finish(None, notices);
