@@ -373,6 +373,13 @@ mod tests {
     }
 
     #[test]
+    fn remedy_comes_from_the_error_unless_that_lists_several_servers() {
+        let finding = |kind| Kind::Lock.finding(&BackendError::new(kind, "full; free memory"));
+        assert_eq!(finding(BackendErrorKind::OutOfMemory).remedy, "free memory");
+        assert!(finding(BackendErrorKind::NoQuorum).reason.ends_with("full; free memory"));
+    }
+
+    #[test]
     fn server_that_fails_to_exclude_is_critical() {
         let unreadable = Err(BackendError::from_server("ERR", "the record cannot be read"));
         for has_permits in [false, true] {

@@ -100,7 +100,11 @@ mod tests {
             Error::NoQuorum { key: key(), error },
             Error::OtherKind { key: key(), wanted, found },
             Error::NoDefaultClient,
+            Error::NotReplicated { key: key(), acked: 0, required: 1 },
         ];
-        assert_eq!(errors.each_ref().map(refusal), ["no_quorum", "other_kind", "no_client"]);
+        assert_eq!(
+            errors.each_ref().map(refusal),
+            ["no_quorum", "other_kind", "no_client", "not_replicated"]
+        );
     }
 }

@@ -93,6 +93,7 @@ static SUITES: &[Suite] = &[
     all(Level::Servers, "confirmation"),
     all(Level::Servers, "not_acquired"),
     all(Level::Servers, "deployments"),
+    all(Level::Servers, "http"),
     all(Level::Servers, "cli"),
 ];
 
@@ -119,7 +120,7 @@ impl Level {
         // Both levels name all three packages, so that they share one build of the dependencies.
         let targets = self.suites().flat_map(|suite| ["--test", suite.target]);
         let packages = ["-p", "tairlock-tests", "-p", "tairlock-offline", "-p", "tairlock-cli"];
-        let features = ["--no-default-features", "--features", "tokio,simulations,events"];
+        let features = ["--no-default-features", "--features", "tokio,http,simulations,events"];
         packages.into_iter().chain(features).chain(targets).collect()
     }
 }

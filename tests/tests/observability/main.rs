@@ -6,6 +6,7 @@ mod address;
 mod attribute;
 mod documented;
 mod lease;
+mod login;
 mod misuse;
 mod once;
 mod recorder;

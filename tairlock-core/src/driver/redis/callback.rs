@@ -115,3 +115,18 @@ impl<T: Clone + Send + Sync + 'static> Callback<T> {
         last.ok_or_else(|| error.with_address(address))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_call_returns_the_last_value_and_keeps_its_error_until_a_success() {
+        let function: Function<u8> = Arc::new(|address| Ok(address.parse()?));
+        let callback = Callback::new("credentials", &function);
+        for (address, value, has_failed) in [("1", 1, false), ("none", 1, true), ("2", 2, false)] {
+            assert_eq!(callback.call(address), Ok(value));
+            assert_eq!(callback.last_error().is_some(), has_failed);
+        }
+    }
+}

@@ -176,6 +176,9 @@ mod tests {
         );
         assert!(!redirects.is_cluster() && !generation.is_outdated());
         assert!(redirects.probe(b"").is_some());
+        let batch = |last| Ok(Response::Batch(vec![Ok(Response::KeyMissing), last]));
+        let responses = [moved(), Err(error), Ok(Response::KeyMissing)].map(batch);
+        assert_eq!(responses.each_ref().map(was_redirected), [true, true, false]);
     }
 
     #[test]
