@@ -119,7 +119,7 @@ impl OpKind {
             Self::AcquireFenced => const { &[&fence::ACQUIRE] },
             Self::Enter => const { &[&queue::ENTER.with_hints, &queue::ENTER.without_hints] },
             Self::Leave => const { &[&queue::LEAVE.with_hints, &queue::LEAVE.without_hints] },
-            Self::Renew => const { &[&compare::SetIfEq, &tair::Cas, &script::RENEW] },
+            Self::Renew => const { &[&tair::Cas, &script::RENEW, &compare::ValkeyRenewal] },
             Self::Release => {
                 const { &[&compare::DelIfEq, &compare::DelEx, &tair::Cad, &script::RELEASE] }
             }
@@ -194,8 +194,8 @@ impl Capabilities {
                 return capabilities;
             }
             CommandSet::Scripts => ("SET NX", "EVALSHA", "EVALSHA", "EVALSHA"),
-            CommandSet::Redis => ("SET NX GET", "SET IFEQ GET", "DELEX IFEQ", "EVALSHA"),
-            CommandSet::Valkey => ("SET NX GET", "SET IFEQ GET", "DELIFEQ", "EVALSHA"),
+            CommandSet::Redis => ("SET NX GET", "EVALSHA", "DELEX IFEQ", "EVALSHA"),
+            CommandSet::Valkey => ("SET NX GET", "EVALSHA", "DELIFEQ", "EVALSHA"),
             CommandSet::Tair => ("SET NX", "CAS", "CAD", "EXCAS"),
         };
         let kinds = [OpKind::Acquire, OpKind::Renew, OpKind::Release, OpKind::Value];

@@ -1,17 +1,39 @@
-//! Native compare-and-set and compare-and-delete of Redis (from 8.4) and Valkey (from 8.1 and 9.0).
+//! Native compare-and-delete of Redis (from 8.4) and Valkey (from 9.0), and Valkey's compare-and-set.
 
 use super::{
-    Command, Decoded, Encoding, OpParams, Probe, Reply, Support,
-    probe::{int_means_supported, unsupported_only},
-    script,
+    Command, Decoded, Encoding, NOBODY, OpParams, Probe, Reply, probe::int_means_supported, script,
 };
 use crate::{Key, error::backend::BackendErrorKind, op::Response};
+
+/// The renewal where no script runs. A `DELIFEQ` that deletes nothing proves that the server is Valkey, and [`SetIfEq`] follows.
+///
+/// Redis must never get `SET IFEQ`. While it resizes its key table, the command can store the value and the TTL in another key, and
+/// still report success. That destroys the other key's data, and the lock expires under a holder that relies on the renewal.
+#[derive(Debug)]
+pub(super) struct ValkeyRenewal;
+
+impl Encoding for ValkeyRenewal {
+    fn name(&self) -> &'static str {
+        SetIfEq.name()
+    }
+
+    fn encode(&self, params: &OpParams) -> Command {
+        Command::new("DELIFEQ").arg(&params.key).arg(NOBODY)
+    }
+
+    fn decode(&self, _params: &OpParams, reply: Reply) -> Decoded {
+        match reply {
+            Reply::Int(_) => Decoded::FollowUp(&SetIfEq),
+            other => Decoded::unexpected(other),
+        }
+    }
+}
 
 /// `SET k tok IFEQ tok GET PX ms`: the reply is the previous value.
 ///
 /// Nil means that the key is missing. Another value is the token of another holder.
 #[derive(Debug)]
-pub(super) struct SetIfEq;
+struct SetIfEq;
 
 impl Encoding for SetIfEq {
     fn name(&self) -> &'static str {
@@ -37,20 +59,6 @@ impl Encoding for SetIfEq {
             }
             other => Decoded::unexpected(other),
         }
-    }
-
-    fn probe(&self) -> Option<Probe> {
-        fn command(key: &Key) -> Command {
-            let command = Command::new("SET").arg(key).arg("probe");
-            command.arg("IFEQ").arg("nothing").arg("GET")
-        }
-        fn interpret(reply: &Reply) -> Support {
-            match reply {
-                Reply::Nil => Support::Yes,
-                other => unsupported_only(other),
-            }
-        }
-        Some(Probe { listed_as: None, command, interpret })
     }
 }
 

@@ -207,8 +207,8 @@ mod tests {
     fn known_commands_are_not_probed() {
         for (command_set, expected) in [
             (CommandSet::Scripts, ["EVALSHA", "EVALSHA"]),
-            (CommandSet::Redis, ["SET IFEQ GET", "DELEX IFEQ"]),
-            (CommandSet::Valkey, ["SET IFEQ GET", "DELIFEQ"]),
+            (CommandSet::Redis, ["EVALSHA", "DELEX IFEQ"]),
+            (CommandSet::Valkey, ["EVALSHA", "DELIFEQ"]),
             (CommandSet::Tair, ["CAS", "CAD"]),
         ] {
             let options = DetectionOptions { command_set, ..DetectionOptions::default() };

@@ -136,12 +136,15 @@ pub fn parse_diagnostics(
             facts.by_script.push(named);
         }
     }
+    // Valkey can also renew without a script.
+    let needs_scripts =
+        !facts.by_script.is_empty() && capabilities.encoding(OpKind::Release).name() != "DELIFEQ";
     // A trial passes without EVAL while the server has the scripts of other clients, and fails after its restart.
     for (name, reply) in [("EVAL", eval), ("EVALSHA", evalsha)] {
         if let Reply::Error(error) = reply
             && error.kind() == BackendErrorKind::Permission
             && error.to_string().contains("to run the")
-            && !facts.by_script.is_empty()
+            && needs_scripts
         {
             facts.denied.push(name);
         }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{
-    Batch, Capabilities, Coalescible, Decoded, Encoding, OpArgs, OpKind, OpParams, Reply, asking,
-    hints, inspect, permits, queue, waiters,
+    Batch, Capabilities, Coalescible, Decoded, Encoding, NOBODY, OpArgs, OpKind, OpParams, Reply,
+    asking, hints, inspect, permits, queue, waiters,
 };
 use crate::{
     BackendError, Token,
@@ -23,9 +23,6 @@ const MAX_KEYS: usize = 200;
 /// The number of round trips that must fit into the timeout of an operation that is coalesced: the call, the request by itself, that
 /// again with the script's text, and one to spare.
 const COALESCED_ROUND_TRIPS: u32 = 4;
-
-/// The token of a *leave* that only serves the queue. No lock holds it.
-const NOBODY: &str = "tairlock:nobody";
 
 /// An operation on one connection.
 ///

@@ -22,6 +22,7 @@ pub(super) fn hint(error: &BackendError, op: OpKind, index: usize, key: &Key) ->
         BackendErrorKind::Unsupported if error.is_scripting_off() => ENABLE_SCRIPTS,
         BackendErrorKind::Unsupported => match op {
             OpKind::Wait | OpKind::WaitAof => "use the lock or value without `confirm`",
+            OpKind::Renew => ENABLE_SCRIPTS,
             OpKind::Enter | OpKind::Leave => "wait for the lock by polling",
             OpKind::AcquirePermits => "read/write locks and semaphores need scripts",
             OpKind::AcquireFenced => "a fence needs scripts; ask for the lock without one",
@@ -88,6 +89,7 @@ fn grant(op: OpKind, index: usize, key: &Key) -> String {
             let name = op.encodings()[index].name();
             format!("grant the user {name}, or use the lock or value without `confirm`")
         }
+        OpKind::Renew => format!("grant the user EVALSHA, EVAL, GET and PEXPIRE and {pattern}"),
         OpKind::Inspect => format!("grant the user GET and PTTL and {pattern}"),
         OpKind::Resume => format!("grant the user EVALSHA, EVAL, GET and SET and {pattern}"),
         _ => {

@@ -64,6 +64,9 @@ pub use tracking::{
 
 use crate::{BackendError, Key, error::backend::BackendErrorKind, op::Response};
 
+/// A token that no lock holds, for a command that must release nothing.
+const NOBODY: &str = "tairlock:nobody";
+
 /// The form of one operation as commands of one server family.
 pub trait Encoding: Debug + Sync {
     /// Returns the names of its commands, as users see them.

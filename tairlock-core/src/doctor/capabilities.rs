@@ -18,12 +18,9 @@ pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
             "see `CLUSTER INFO` and `CLUSTER NODES`",
         ));
     }
-    if !facts.by_script.is_empty() {
-        let reason = format!(
-            "the server has no command for {}: a script needs one round trip too, and about \
-                twice the work",
-            facts.by_script.join(", ")
-        );
+    // Renewals are scripts on every server but Tair, and are too rare to matter.
+    if facts.by_script.contains(&"releases") {
+        let reason = "the server has no command for releases: a script needs one round trip too, and about twice the work";
         let remedy = "nothing needs to be done; Valkey 9, Redis 8.4 and Tair have commands for it";
         findings.push(Finding::notice("commands", reason, remedy));
     }

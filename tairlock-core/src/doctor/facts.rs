@@ -46,7 +46,7 @@ pub struct Facts {
     pub tracks: Option<bool>,
     /// The error that keeps waiters out of the server's queue.
     pub queue_refused: Option<String>,
-    /// The operations that use a script because the server has no command for them.
+    /// The operations that use a script because the server has no suitable command for them.
     pub by_script: Vec<&'static str>,
 }
 

@@ -82,7 +82,7 @@ fn fault_yields_its_finding() {
     });
     assert!(text.contains("60.0 s behind"), "{text}");
     found("cluster", Critical, |facts| facts.cluster = Some(Some(false)));
-    found("commands", Notice, |facts| facts.by_script.push("renewals"));
+    found("commands", Notice, |facts| facts.by_script.push("releases"));
     found("commands", Notice, |facts| facts.waits_for_files = Some(false));
     found("waiting", Notice, |facts| facts.tracks = Some(false));
     let text = found("waiting", Notice, |facts| facts.queue_refused = Some("NOPERM".to_owned()));

@@ -73,9 +73,9 @@ pub enum CommandSet {
     Detect,
     /// `SET NX` and scripts, which every server has.
     Scripts,
-    /// The commands of Redis 8.4 and later: `SET IFEQ`, `DELEX`.
+    /// The commands of Redis 8.4 and later: `SET NX GET`, `DELEX`, and scripts.
     Redis,
-    /// The commands of Valkey 9.0 and later: `SET IFEQ`, `DELIFEQ`.
+    /// The commands of Valkey 9.0 and later: `SET NX GET`, `DELIFEQ`, and scripts.
     Valkey,
     /// The commands of Tair: `CAS`, `CAD`, and TairStrings for versioned values.
     Tair,

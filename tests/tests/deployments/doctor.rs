@@ -133,7 +133,7 @@ fn every_misconfiguration_is_found(driver: &dyn Driver) {
         &examine(driver, server.url()),
         "commands",
         Severity::Notice,
-        "renewals, releases",
+        "no command for releases",
     );
 }
 

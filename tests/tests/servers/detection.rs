@@ -32,12 +32,12 @@ for_each_driver!(
 /// The commands of a renewal and a release, beside `SET` for the acquire.
 type NativeCommands = &'static [&'static str];
 
-const VALKEY: NativeCommands = &["DELIFEQ"];
-const REDIS8: NativeCommands = &["DELEX"];
+const VALKEY: NativeCommands = &["DELIFEQ", "EVALSHA"];
+const REDIS8: NativeCommands = &["DELEX", "EVALSHA"];
 const TAIR: NativeCommands = &["CAD", "CAS"];
 const SCRIPTS: NativeCommands = &["EVALSHA"];
 /// Without `CLIENT ID`, the release is the queue's script.
-const VALKEY_BEHIND_PROXY: NativeCommands = &[];
+const VALKEY_BEHIND_PROXY: NativeCommands = SCRIPTS;
 const TAIR_BEHIND_PROXY: NativeCommands = &["CAS"];
 
 fn behind_proxy(server: Builder) -> (Server, Proxy) {
@@ -66,9 +66,7 @@ fn assert_all_send(clients: &[&dyn TestClient], proxy: &Proxy, expected: NativeC
     for nth in 0..clients.len() {
         let (renew, count) = match expected {
             TAIR | TAIR_BEHIND_PROXY => (format!("CAS {}", key(nth)), 1),
-            SCRIPTS => ("EVALSHA".to_owned(), clients.len()),
-            // `SET … IFEQ`, after the acquire's.
-            _ => (format!("SET {}", key(nth)), 2),
+            _ => ("EVALSHA".to_owned(), clients.len()),
         };
         assert!(proxy.wait_for(&renew, count, HANG_TIMEOUT), "no {renew}: {:?}", proxy.texts());
     }
@@ -307,15 +305,15 @@ fn downgraded_server_is_detected_again(driver: &dyn Driver) {
 }
 
 fn unsupported_option_is_replaced_after_detection(driver: &dyn Driver) {
-    let (_server, proxy) = behind_proxy(Server::valkey9());
+    let (_server, proxy) = behind_proxy(tair(Server::redis7()));
     let client = patient_client_at(driver, proxy.url());
-    assert_sends(&*client, &proxy, VALKEY);
+    assert_sends(&*client, &proxy, TAIR);
     let guard = take(&*client, &LockOptions::new("k").ttl(3_000));
     // As by a proxy that moves to an older server and keeps its clients' connections.
-    proxy.answer("SET k", b"-ERR syntax error\r\n");
+    proxy.answer("CAS k", b"-ERR syntax error\r\n");
     proxy.clear();
     assert!(proxy.wait_for("EVALSHA", 2, HANG_TIMEOUT), "renewed: {:?}", proxy.texts());
-    assert_eq!(proxy.count("SET k"), 1, "learnt: {:?}", proxy.texts());
+    assert_eq!(proxy.count("CAS k"), 1, "learnt: {:?}", proxy.texts());
     assert!(guard.lease().is_held());
     proxy.heal();
     assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);

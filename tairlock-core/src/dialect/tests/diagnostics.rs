@@ -39,6 +39,23 @@ fn info_has_the_role_the_health_of_writes_and_the_cluster() {
 }
 
 #[test]
+fn scripts_that_are_denied_count_on_redis_but_not_on_valkey() {
+    let denied = error("NOPERM this user has no permissions to run the 'eval' command");
+    let reply = |it: &Command| if it.name() == "EVAL" { denied.clone() } else { Reply::Nil };
+    let replies: Vec<_> = diagnostic_batch(&key()).iter().map(reply).collect();
+    for (commands, expected) in [(CommandSet::Redis, &["EVAL"][..]), (CommandSet::Valkey, &[])] {
+        let found = parse_diagnostics(&replies, &Capabilities::of(commands), 0, Duration::ZERO);
+        assert_eq!(found.facts.denied, expected);
+    }
+}
+
+#[test]
+fn role_of_a_replica_is_ignored_where_a_proxy_splits_reads_from_writes() {
+    let role = |info| facts(&[("INFO", bytes(info)), ("SET k - PX 10000", Reply::Ok)]).role;
+    assert_eq!([role("role:slave\r\n"), role("role:master\r\n")], [None, Some(Role::Primary)]);
+}
+
+#[test]
 fn evicted_keys_are_critical_where_the_policy_is_not_disclosed() {
     let eviction = |info| {
         let report =

@@ -15,17 +15,27 @@ fn once(op: &Op, reply: Reply) -> Result<Response, BackendError> {
 }
 
 #[test]
-fn native_renewal_needs_the_own_token_and_no_script_unless_memory_is_full() {
-    let renew = Op::RenewBatch(
-        [Renewal { key: key(), token: token(), ttl: Ttl::DEFAULT, lease: None }].into(),
-    );
-    assert_eq!(once(&renew, bytes("t")), Ok(Response::Renewed));
-    assert_eq!(once(&renew, bytes("other")), Ok(Response::HeldByOther));
-    for (commands, native) in [(CommandSet::Valkey, "SET"), (CommandSet::Tair, "CAS")] {
-        fails(run(commands, &renew, &[(native, error("LOADING wait"))]), NotReady, "LOADING");
-        let full = [(native, error("OOM full")), ("EVALSHA", Reply::Int(1))];
-        assert_eq!(run(commands, &renew, &full), Ok(Response::Renewed));
+fn native_renewal_needs_no_script_unless_memory_is_full() {
+    let renew = |replies: &[_]| run(CommandSet::Tair, &renewal(), replies);
+    fails(renew(&[("CAS", error("LOADING wait"))]), NotReady, "LOADING");
+    let full = [("CAS", error("OOM full")), ("EVALSHA", Reply::Int(1))];
+    assert_eq!(renew(&full), Ok(Response::Renewed));
+}
+
+#[test]
+fn renewal_without_scripts_needs_valkey_and_the_own_token() {
+    let renew = |replies: &[_]| run(CommandSet::Valkey, &renewal(), replies);
+    let unknown = |command| (command, error("ERR unknown command"));
+    for (held, expected) in [("t", Response::Renewed), ("other", Response::HeldByOther)] {
+        let valkey = [unknown("EVALSHA"), ("DELIFEQ", Reply::Int(0)), ("SET", bytes(held))];
+        assert_eq!(renew(&valkey), Ok(expected));
     }
+    let redis = [unknown("EVALSHA"), unknown("DELIFEQ")];
+    fails(renew(&redis), BackendErrorKind::Unsupported, "permit EVALSHA");
+}
+
+fn renewal() -> Op {
+    Op::RenewBatch([Renewal { key: key(), token: token(), ttl: Ttl::DEFAULT, lease: None }].into())
 }
 
 #[test]

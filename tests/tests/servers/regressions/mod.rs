@@ -11,6 +11,7 @@ mod lock_kept_by_unpolled_waiter;
 mod open_connection_left_unused;
 mod permit_granted_but_not_stored;
 mod places_lost_without_publish;
+mod renewal_overwrites_another_key;
 mod resize_undone_by_late_release;
 mod update_lost_after_failover;
 mod update_starved_by_nearer_client;
