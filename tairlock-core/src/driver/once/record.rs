@@ -24,6 +24,8 @@ pub(super) struct Record<R> {
     pub(super) client: Arc<ClientCore>,
     pub(super) request: ValueRequest,
     pub(super) local: LocalRecord,
+    /// Whether a write stores the record if it is missing.
+    pub(super) creates: bool,
     codec: Codec<R>,
     /// The stored record according to the last reply. It is unknown from the start of a write until its reply.
     known: CachedValue,
@@ -43,7 +45,7 @@ impl<R: RecordValue> Record<R> {
         request.timeout = std::time::Duration::ZERO;
         let (client, local) = (Arc::clone(client), client.state.records.join(&request.key));
         let known = CachedValue::Unknown;
-        Self { client, request, local, codec, known, last_arrival: 0, unanswered: 0 }
+        Self { client, request, local, creates: true, codec, known, last_arrival: 0, unanswered: 0 }
     }
 
     /// Reads the record, and retries transient errors until `deadline`.
@@ -92,6 +94,7 @@ impl<R: RecordValue> Record<R> {
         if !may_replace(found.as_ref(), old, new) {
             return Ok(false);
         }
+        let new = new.filter(|_| self.creates || found.is_some());
         // A read proves nothing about the replicas, so a write that needs their confirmation is made again.
         if found.as_ref() == new && self.request.confirm.is_none() {
             return Ok(true);

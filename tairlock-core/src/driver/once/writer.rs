@@ -127,6 +127,9 @@ impl<R: RecordValue, G: DriverGuard> RunWriter<R, G> {
                 None
             }
         };
+        // A rerun loses its lease, an operator forgets the record, and the rerun fails. If its undo stored the earlier run's record
+        // again, it would block work that has been reconciled.
+        self.record.creates = done.is_some();
         let change = (self.begun.as_ref(), done.or(self.earlier.as_ref()));
         let is_written = match self.record.replace(change, deadline, || true).await {
             // If a failover loses this write, the confirmed *begun* remains, and nothing runs twice.

@@ -4,6 +4,7 @@ mod background;
 mod blocking;
 mod ends;
 mod errors;
+mod forgotten;
 mod identity;
 mod waiters;
 
