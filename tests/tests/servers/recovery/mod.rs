@@ -2,8 +2,10 @@
 
 mod connections;
 mod logins;
+mod pool_queue;
 mod records;
 mod replies;
+mod rollbacks;
 mod sentinels;
 
 use tairlock::Error;
