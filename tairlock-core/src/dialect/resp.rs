@@ -63,14 +63,30 @@ fn push_long_header(bytes: &mut Vec<u8>, kind: u8, length: usize) {
     bytes.extend_from_slice(b"\r\n");
 }
 
+/// Returns the length that [`push_header`] has written at the start of `bytes`, and what follows that line.
+#[inline]
+fn split_header(bytes: &[u8]) -> (usize, &[u8]) {
+    let number = |digits: &[u8]| digits.iter().fold(0, |sum, it| 10 * sum + usize::from(it - b'0'));
+    match bytes {
+        [_, ones, b'\r', _, rest @ ..] => (number(&[*ones]), rest),
+        [_, tens, ones, b'\r', _, rest @ ..] => (number(&[*tens, *ones]), rest),
+        _ => {
+            let end = bytes.iter().take_while(|byte| **byte != b'\r').count();
+            (number(&bytes[1..end]), &bytes[end + 2..])
+        }
+    }
+}
+
 impl Command {
     /// Creates the command `name` without arguments.
     #[must_use]
+    #[inline]
     pub fn new(name: &'static str) -> Self {
         Self::for_keys(name, 1)
     }
 
     /// As [`Command::new`], with room for the usual arguments of so many keys.
+    #[inline]
     pub(super) fn for_keys(name: &'static str, keys: usize) -> Self {
         let bytes = Vec::with_capacity(128 * (keys + 1));
         Self { bytes, count: 0, size: 0, coalescible: None }.arg(name)
@@ -122,11 +138,8 @@ impl Command {
     pub fn args(&self) -> impl ExactSizeIterator<Item = &[u8]> {
         let mut rest = self.bytes.as_slice();
         (0..self.count).map(move |_| {
-            let (mut length, mut at) = (0, 1);
-            while rest[at] != b'\r' {
-                (length, at) = (10 * length + usize::from(rest[at] - b'0'), at + 1);
-            }
-            let (arg, behind) = rest[at + 2..].split_at(length);
+            let (length, body) = split_header(rest);
+            let (arg, behind) = body.split_at(length);
             rest = &behind[2..];
             arg
         })

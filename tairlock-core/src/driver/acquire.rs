@@ -37,12 +37,13 @@ use crate::{
 pub async fn acquire(client: &Arc<ClientCore>, options: &LockOptions) -> Result<Guard, Error> {
     let ClientState { clock, label, .. } = &client.state;
     let telemetry = AcquireTelemetry::begin(options, label, clock);
-    let acquiring = async {
+    // On the heap, because the caller's future would otherwise keep room for it for as long as the lock is held.
+    let acquiring = Box::pin(async {
         if let Some(held) = find_reentrant(client.id(), options)? {
             return Ok(Guard::shared(Arc::clone(client), held));
         }
         AcquireCall::new(client, options).finish(options).await
-    };
+    });
     let acquired = Tracked::new(clock, acquiring).await;
     telemetry.record(&acquired, Guard::is_shared);
     acquired

@@ -77,7 +77,11 @@ impl Wakeups {
         self.0.push(Arc::clone(signal));
     }
 
+    #[inline]
     pub(super) fn wake(mut self) {
+        if self.0.is_empty() {
+            return;
+        }
         // In the order of their arrival, because a run must replay.
         self.0.sort_unstable_by_key(|signal| signal.number);
         for signal in self.0 {

@@ -86,7 +86,7 @@ impl Link {
 impl Wire for Link {
     fn send(&self, batch: Batch, limit: Duration) -> BoxFuture<'_, Replies> {
         Box::pin(async move {
-            let request = request(&self.shared, batch, limit);
+            let request = &mut request(&self.shared, batch, limit);
             let outcome = if self.home.is_some() && self.home == Runtime::current() {
                 request.await
             } else {

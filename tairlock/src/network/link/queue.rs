@@ -43,11 +43,15 @@ impl Queue {
     }
 
     /// Joins the first requests into a pipeline, while `pending` commands are in flight. Requests whose callers have left are
-    /// never sent.
-    pub(super) fn take_pipeline(&mut self, pending: usize) -> Option<(Batch, Vec<Caller>)> {
+    /// never sent. The others' callers move to `sent`, and their number is returned.
+    pub(super) fn take_pipeline(
+        &mut self,
+        pending: usize,
+        sent: &mut VecDeque<Caller>,
+    ) -> Option<(Batch, usize)> {
         let most = self.requests.len().min(MAX_REQUESTS);
-        let (mut batch, mut callers, mut bytes) = (Batch::new(), Vec::with_capacity(most), 0);
-        while callers.len() < most && bytes < MAX_BYTES {
+        let (mut batch, mut callers, mut bytes) = (Batch::new(), 0, 0);
+        while callers < most && bytes < MAX_BYTES {
             let pending = pending + batch.len();
             let can_leave = |(next, caller): &mut (Batch, Caller)| {
                 pending == 0 || pending + next.len() <= MAX_PENDING || !caller.is_waiting()
@@ -63,9 +67,10 @@ impl Queue {
             } else {
                 batch.append(&mut next);
             }
-            callers.push(caller);
+            sent.push_back(caller);
+            callers += 1;
         }
-        self.is_quiet &= callers.is_empty();
-        (!callers.is_empty()).then_some((batch, callers))
+        self.is_quiet &= callers == 0;
+        (callers > 0).then_some((batch, callers))
     }
 }

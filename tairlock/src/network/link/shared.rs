@@ -38,6 +38,8 @@ pub(super) struct Shared {
 struct Line {
     carrier: Box<dyn Carrier>,
     sent: VecDeque<Pipeline>,
+    /// The callers of all those pipelines, in order.
+    callers: VecDeque<Caller>,
     task: Waker,
     /// The lone caller that the carrier wakes in place of the task.
     lone_reader: Option<Ticket>,
@@ -48,7 +50,7 @@ struct Line {
 pub(super) type Ticket = u64;
 
 struct Pipeline {
-    callers: Vec<Caller>,
+    callers: usize,
     commands: usize,
     coalesced: Coalesced,
 }
@@ -58,6 +60,7 @@ impl Shared {
         let line = Line {
             carrier,
             sent: VecDeque::new(),
+            callers: VecDeque::new(),
             task: Waker::noop().clone(),
             lone_reader: None,
             last_ticket: 0,
@@ -162,12 +165,12 @@ impl Shared {
     }
 
     fn end_line(&self, line: &mut Option<Line>, error: BackendError) {
-        let Some(Line { sent, task, .. }) = line.take() else { return };
+        let Some(Line { callers, task, .. }) = line.take() else { return };
         let mut queue = lock(&self.queue);
         queue.end = Some(error.clone());
         let queued = std::mem::take(&mut queue.requests).into_iter().map(|(_, caller)| caller);
         drop(queue);
-        for mut caller in sent.into_iter().flat_map(|pipeline| pipeline.callers).chain(queued) {
+        for mut caller in callers.into_iter().chain(queued) {
             self.fail(&mut caller, error.clone());
         }
         task.wake();
@@ -186,7 +189,8 @@ impl Shared {
             return false;
         }
         let pending = line.sent.iter().map(|pipeline| pipeline.commands).sum();
-        let Some((batch, callers)) = lock(&self.queue).take_pipeline(pending) else { return false };
+        let taken = lock(&self.queue).take_pipeline(pending, &mut line.callers);
+        let Some((batch, callers)) = taken else { return false };
         let commands = batch.len();
         let (batch, coalesced) = coalesce(batch);
         line.sent.push_back(Pipeline { callers, commands, coalesced });
@@ -202,12 +206,17 @@ impl Shared {
             let cx = &mut Context::from_waker(reader.take().unwrap_or(&line.task));
             let Poll::Ready(replies) = line.carrier.poll_replies(cx)? else { return Ok(()) };
             let Pipeline { callers, coalesced, .. } = line.sent.pop_front().ok_or_else(closed)?;
-            if callers.len() == 1 && line.sent.is_empty() {
+            if callers == 1 && line.sent.is_empty() {
                 lock(&self.queue).is_quiet = true;
             }
             let mut replies = coalesced.expand(replies).into_iter();
-            for mut caller in callers {
-                caller.finish(Some(Ok(replies.by_ref().take(caller.replies).collect())));
+            for mut caller in line.callers.drain(..callers) {
+                let own = match replies.len() == caller.replies {
+                    // This reuses the allocation.
+                    true => std::mem::take(&mut replies).collect(),
+                    false => replies.by_ref().take(caller.replies).collect(),
+                };
+                caller.finish(Some(Ok(own)));
             }
         }
     }
@@ -218,7 +227,7 @@ impl Shared {
         let mut queue = lock(&self.queue);
         let rung = queue.alarm;
         queue.requests.retain(|(_, caller)| caller.is_waiting());
-        let sent = line.sent.iter_mut().flat_map(|pipeline| &mut pipeline.callers);
+        let sent = line.callers.iter_mut();
         let queued = queue.requests.iter_mut().map(|(_, caller)| caller);
         for caller in sent.chain(queued).filter(|caller| caller.is_waiting()) {
             oldest = oldest.max(now.since(caller.began));
