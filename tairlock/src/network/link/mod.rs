@@ -44,8 +44,6 @@ pub(super) struct Link {
     shared: Arc<Shared>,
     /// The runtime whose callers can rely on the task's timer.
     home: Option<Runtime>,
-    /// The time without a reply after which the connection is broken.
-    response_timeout: Duration,
 }
 
 impl Link {
@@ -54,7 +52,7 @@ impl Link {
         is_background: bool,
         response_timeout: Duration,
     ) -> Box<dyn Wire> {
-        let shared = Arc::new(Shared::new(carrier));
+        let shared = Arc::new(Shared::new(carrier, response_timeout));
         let task = Box::pin(Task::new(Arc::clone(&shared)));
         match is_background {
             true => AsyncIo.spawn_background(task),
@@ -62,12 +60,12 @@ impl Link {
         }
         // Every executor but tokio counts as smol, and can run while the one with the task is blocked.
         let home = Runtime::current().filter(|runtime| runtime.can_end());
-        Box::new(Self { shared, home, response_timeout })
+        Box::new(Self { shared, home })
     }
 
     /// Returns the error after no reply came within `waited`. After a short time, a task checks the connection.
     fn on_timeout(&self, waited: Duration) -> BackendError {
-        let limit = self.response_timeout;
+        let limit = self.shared.response_timeout;
         if lock(&self.shared.health).on_timeout(waited, limit) {
             let shared = Arc::clone(&self.shared);
             AsyncIo.spawn(Box::pin(async move {

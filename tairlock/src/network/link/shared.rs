@@ -32,6 +32,8 @@ pub(super) struct Shared {
     line: Mutex<Option<Line>>,
     queue: Mutex<Queue>,
     pub(super) health: Mutex<ConnectionHealth>,
+    /// The time without a reply after which the connection is broken.
+    pub(super) response_timeout: Duration,
 }
 
 /// The connection, and what is in flight on it.
@@ -56,7 +58,7 @@ struct Pipeline {
 }
 
 impl Shared {
-    pub(super) fn new(carrier: Box<dyn Carrier>) -> Self {
+    pub(super) fn new(carrier: Box<dyn Carrier>, response_timeout: Duration) -> Self {
         let line = Line {
             carrier,
             sent: VecDeque::new(),
@@ -69,6 +71,7 @@ impl Shared {
             line: Mutex::new(Some(line)),
             queue: Mutex::new(Queue::new()),
             health: Mutex::default(),
+            response_timeout,
         }
     }
 
@@ -229,8 +232,11 @@ impl Shared {
         queue.requests.retain(|(_, caller)| caller.is_waiting());
         let sent = line.callers.iter_mut();
         let queued = queue.requests.iter_mut().map(|(_, caller)| caller);
-        for caller in sent.chain(queued).filter(|caller| caller.is_waiting()) {
+        for caller in sent.chain(queued).filter(|caller| caller.reply_to.is_some()) {
             oldest = oldest.max(now.since(caller.began));
+            if !caller.is_waiting() {
+                caller.deadline = caller.deadline.max(caller.began + self.response_timeout);
+            }
             caller.on_check(rung, now);
             if caller.deadline <= now {
                 late.extend(caller.reply_to.take());
@@ -240,7 +246,12 @@ impl Shared {
         }
         queue.alarm = alarm;
         drop(queue);
-        late.into_iter().for_each(|reply_to| _ = reply_to.send(None));
+        for reply_to in late {
+            // A caller that has left reports no timeout. If all callers leave early, a silent connection would stay in use for ever.
+            if reply_to.send(None).is_err() {
+                *lock(&self.health) = ConnectionHealth::Broken;
+            }
+        }
         if oldest >= FIRST_CHECK && line.carrier.has_ended_silently() {
             self.receive(line, None)?;
             return Err(closed());

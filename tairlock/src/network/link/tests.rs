@@ -160,7 +160,7 @@ fn command_without_a_reply_leaves_later_callers_their_own() {
 /// The request timed out as soon as it was written, although the server was healthy.
 #[test]
 fn stall_before_the_first_check_moves_the_deadline_once() {
-    let (shared, began) = (Shared::new(Box::new(Echo::default())), AsyncIo.now());
+    let (shared, began) = (Shared::new(Box::new(Echo::default()), LONG), AsyncIo.now());
     let mut request = request(&shared, echo("a"), LONG);
     assert!((&mut request).now_or_never().is_none());
     shared.work(Waker::noop(), Some(began + 2 * LONG));
@@ -171,7 +171,7 @@ fn stall_before_the_first_check_moves_the_deadline_once() {
 
 #[test]
 fn alarm_of_another_request_is_not_the_first_check() {
-    let (shared, began) = (Shared::new(Box::new(Echo::default())), AsyncIo.now());
+    let (shared, began) = (Shared::new(Box::new(Echo::default()), LONG), AsyncIo.now());
     let mut request = request(&shared, echo("a"), LONG);
     for rung in [began, began + 2 * LONG] {
         assert!((&mut request).now_or_never().is_none());
@@ -190,6 +190,26 @@ fn stall_before_the_first_check_does_not_use_up_an_own_timer() {
         assert!((&mut waiting).now_or_never().is_none());
         assert!(waiting.await.is_none());
     });
+}
+
+/// Each caller had an outer timeout below the response timeout, and so the client never reconnected.
+#[test]
+fn silence_breaks_the_link_although_its_caller_has_left() {
+    for (replies, expected) in
+        [(false, ConnectionHealth::Broken), (true, ConnectionHealth::Working)]
+    {
+        let (server, began) = (Echo::default(), AsyncIo.now());
+        let shared = Shared::new(Box::new(server.clone()), LONG);
+        assert!(request(&shared, echo("a"), SHORT).now_or_never().is_none());
+        let alarm = shared.work(Waker::noop(), Some(began + LONG / 2));
+        assert!(alarm.expect("an open link") < began + 2 * LONG);
+        assert_eq!(*lock(&shared.health), ConnectionHealth::Working);
+        if replies {
+            server.answer();
+        }
+        shared.work(Waker::noop(), Some(began + 2 * LONG));
+        assert_eq!(*lock(&shared.health), expected);
+    }
 }
 
 #[test]
