@@ -283,6 +283,11 @@ impl Capabilities {
 
     /// Replaces the encoding at `index`, which the server does not support, by the next one.
     pub(super) fn fall_back(&self, kind: OpKind, index: usize) {
+        // A renewal never gives up its script, because only Valkey has the encoding after it. Otherwise one refusal, as during a change
+        // of the ACL, would cost every later lease on this connection.
+        if kind == OpKind::Renew && index > 0 {
+            return;
+        }
         let last = kind.encodings().len() - 1;
         if index == last {
             self.unsupported.fetch_or(1 << kind as u32, Ordering::Relaxed);

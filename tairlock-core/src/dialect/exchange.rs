@@ -570,7 +570,7 @@ mod tests {
         let capabilities = Capabilities::default();
         let (key, token) = (Key::new("k").unwrap(), Token::from_bytes("t"));
         for (retain, command, response) in
-            [(None, "DELIFEQ", Response::Released), (Some(Ttl::DEFAULT), "SET", Response::Retained)]
+            [(None, "DELIFEQ", Response::Released), (Some(Ttl::DEFAULT), "CAS", Response::Retained)]
         {
             let op = Op::Leave { key: key.clone(), token: token.clone(), retain };
             let mut exchange = Exchange::new(&op, &capabilities);
@@ -578,8 +578,7 @@ mod tests {
             let denied = BackendError::from_server("NOPERM", "no permissions to access a key");
             assert!(exchange.on_replies(vec![Reply::Error(denied)]).is_none());
             assert_eq!(exchange.next_batch()[0].name(), command);
-            let reply = if retain.is_some() { Reply::Bytes(b"t".into()) } else { Reply::Int(1) };
-            assert_eq!(exchange.on_replies(vec![reply]), Some(Ok(response)));
+            assert_eq!(exchange.on_replies(vec![Reply::Int(1)]), Some(Ok(response)));
         }
     }
 }

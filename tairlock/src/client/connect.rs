@@ -68,6 +68,9 @@ impl ClientBuilder {
     /// Every command is sent on it, renewals too, and waiters poll in their queue. When it breaks, the client stays broken:
     /// prefer [`ClientBuilder::redis_client`], or a connection manager. It must have been opened in a runtime that lives as
     /// long as the client does.
+    ///
+    /// Open it with `set_response_timeout(None)`. The default of redis-rs is 500 ms, and its timeout fails all of this client's
+    /// pending requests, whatever `response_timeout` says.
     pub fn connection(self, connection: MultiplexedConnection) -> Self {
         self.given(RawConnection::Multiplexed(connection))
     }
@@ -76,6 +79,8 @@ impl ClientBuilder {
     ///
     /// Every command is sent on it, renewals too, and waiters poll in their queue. It must have been opened in a runtime
     /// that lives as long as the client does.
+    ///
+    /// Switch its own response timeout off, as for [`ClientBuilder::connection`].
     pub fn connection_manager(self, manager: ConnectionManager) -> Self {
         self.given(RawConnection::Manager(manager))
     }

@@ -10,7 +10,9 @@ use std::{
 
 use futures_util::future::join;
 use tairlock::{Client, LockGuard, ReleaseOutcome, Versioned, WaitMode};
-use tairlock_tests::{Proxy, Server, cancel_at::at_every_poll, proxy::Fault, server::Builder};
+use tairlock_tests::{
+    Proxy, Server, cancel_at::at_every_poll, proxy::Fault, server::Builder, targets::tair,
+};
 
 use crate::{
     HANG_TIMEOUT,
@@ -287,7 +289,7 @@ fn close_dropped_at_any_poll_completes(executor: &impl Executor) {
 
 fn guard_dropped_during_renewal_is_not_renewed(executor: &impl Executor) {
     // Renewal is one command there, and not that of the release.
-    let setup = Setup::on(Server::valkey9(), executor);
+    let setup = Setup::on(tair(Server::valkey9()), executor);
     let proxy = Proxy::start(setup.server.addr()).expect("a proxy");
     let late = Fault::Delay(Duration::from_millis(500));
     for fault in [late, Fault::Swallow, Fault::SwallowAndCut, Fault::LoseRequest] {
@@ -299,8 +301,8 @@ fn guard_dropped_during_renewal_is_not_renewed(executor: &impl Executor) {
             let lock = client.lock("k").ttl(ttl);
             let guard = executor.block_on(lock.acquire()).expect("a free lock");
             proxy.clear();
-            proxy.once("SET k", fault.clone());
-            assert!(proxy.wait_for("SET k", 1, HANG_TIMEOUT), "renewed");
+            proxy.once("CAS k", fault.clone());
+            assert!(proxy.wait_for("CAS k", 1, HANG_TIMEOUT), "renewed");
             drop((guard, lock));
             if client_too {
                 drop(client);
@@ -310,7 +312,7 @@ fn guard_dropped_during_renewal_is_not_renewed(executor: &impl Executor) {
                 executor.block_on(setup.soon_free());
                 setup.nothing_remains_of(client);
             }
-            assert_eq!(proxy.count("SET k"), 1, "{fault:?}: {:?}", proxy.texts());
+            assert_eq!(proxy.count("CAS k"), 1, "{fault:?}: {:?}", proxy.texts());
         }
     }
 }

@@ -8,6 +8,7 @@ use tairlock_tests::{
     driver::{Driver, LockOptions, Part, TestGuards},
     proxy::Command,
     server::Builder,
+    targets::tair,
 };
 
 use crate::{HANG_TIMEOUT, for_each_driver, patient_client_at, polling_client_at, take};
@@ -37,7 +38,7 @@ fn redis_7_takes_a_single_round_trip_each(driver: &dyn Driver) {
 }
 
 fn valkey_9_takes_a_single_round_trip_each(driver: &dyn Driver) {
-    one_round_trip_each(driver, Server::valkey9(), "SET k", "DELIFEQ");
+    one_round_trip_each(driver, Server::valkey9(), "EVALSHA", "DELIFEQ");
 }
 
 /// The commands of each operation.
@@ -48,7 +49,7 @@ fn one_round_trip_each(driver: &dyn Driver, server: Builder, renew: &str, releas
 
     // Every connection is open, and every script known, after one round of everything.
     let guard = take(&*client, &LockOptions::new("warm").ttl(3_000));
-    assert!(proxy.wait_for(if renew == "SET k" { "SET warm" } else { renew }, 2, HANG_TIMEOUT));
+    assert!(proxy.wait_for(renew, 2, HANG_TIMEOUT));
     assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
 
     proxy.clear();
@@ -75,11 +76,12 @@ fn one_round_trip_each(driver: &dyn Driver, server: Builder, renew: &str, releas
 }
 
 fn hundred_renewals_take_a_single_round_trip(driver: &dyn Driver) {
-    let server = Server::valkey9().start().expect("a server");
+    // Each renewal is a command of its own there. Scripts would be coalesced.
+    let server = tair(Server::valkey9()).start().expect("a server");
     let proxy = Proxy::start(server.addr()).expect("a proxy");
     let client = polling_client_at(driver, proxy.url());
     let warm = take(&*client, &LockOptions::new("warm").ttl(3_000));
-    assert!(proxy.wait_for("SET warm", 2, HANG_TIMEOUT));
+    assert!(proxy.wait_for("CAS warm", 1, HANG_TIMEOUT));
     drop(warm);
 
     let ttl = 18_000;
@@ -87,7 +89,7 @@ fn hundred_renewals_take_a_single_round_trip(driver: &dyn Driver) {
     let guards: Vec<_> = (0..100).map(take).collect();
     proxy.clear();
     assert!(guards.iter().all(|guard| guard.lease().is_held()));
-    assert!(proxy.wait_for("SET", 100, HANG_TIMEOUT));
+    assert!(proxy.wait_for("CAS", 100, HANG_TIMEOUT));
     let trips = round_trips(driver, &proxy);
     assert!(trips <= 2, "{trips} round trips");
     drop(guards);

@@ -80,8 +80,8 @@ fn lost_renewal_reply_loses_no_lease(driver: &dyn Driver) {
         let client = client_at(driver, proxy.url());
         let guard = take(&*client, &LockOptions::new("k").ttl(3_000));
         proxy.clear();
-        proxy.once("SET k", fault.clone());
-        assert!(proxy.wait_for("SET k", 2, HANG_TIMEOUT), "renewed again after {fault:?}");
+        proxy.once("EVALSHA", fault.clone());
+        assert!(proxy.wait_for("EVALSHA", 2, HANG_TIMEOUT), "renewed again after {fault:?}");
         assert_eq!(guard.lease().wait_lost(Duration::from_millis(100)), None, "{fault:?}");
         assert!(guard.lease().is_held(), "one lost reply is no loss: {fault:?}");
         assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released, "{fault:?}");

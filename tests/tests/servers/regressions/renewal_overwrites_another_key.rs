@@ -16,6 +16,7 @@ for_each_driver!(
     renewal_while_the_key_table_shrinks_changes_only_its_key,
     redis_gets_no_conditional_set_whatever_the_client_assumes,
     valkey_renews_without_scripts,
+    refused_script_is_tried_again_at_the_next_renewal,
 );
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -55,6 +56,19 @@ fn redis_gets_no_conditional_set_whatever_the_client_assumes(driver: &dyn Driver
     }
     let texts = proxy.texts();
     assert!(!texts.iter().any(|it| it.starts_with("SET") && it.contains("IFEQ")), "{texts:?}");
+}
+
+fn refused_script_is_tried_again_at_the_next_renewal(driver: &dyn Driver) {
+    let server = Server::redis7().start().expect("a server");
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let client = patient_client_at(driver, proxy.url());
+    let guard = take(&*client, &LockOptions::new("k").ttl(60_000));
+    for refusal in ["-NOPERM no permissions to run 'evalsha'\r\n", "-ERR unknown command\r\n"] {
+        proxy.answer("EVALSHA", refusal.as_bytes());
+        guard.extend(HOUR).expect_err("a refusal");
+        proxy.heal();
+        guard.extend(HOUR).expect("a renewal");
+    }
 }
 
 fn valkey_renews_without_scripts(driver: &dyn Driver) {
