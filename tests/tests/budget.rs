@@ -107,6 +107,13 @@ fn future_size_is_plain_plus_arguments() {
     }
 }
 
+/// A task keeps the memory of its largest step for as long as it holds the lock.
+#[test]
+fn holder_keeps_no_room_for_the_requests_of_acquire_and_release() {
+    let size = size_of_val(&asynchronous::by_hand(&tairlock::Client::in_memory(), 1));
+    assert!(size <= 1_024, "{size} bytes");
+}
+
 mod asynchronous {
     use super::*;
 

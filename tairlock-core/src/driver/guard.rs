@@ -176,7 +176,8 @@ impl Guard {
         }
         // The lease manager does not know of a release that the guard sends, and `close` must wait for it too.
         let _pending = self.client.pending_work();
-        let reply = send(&self.client, &mut self.start_release(), None).await;
+        // On the heap, because the holder's future would otherwise keep room for it for as long as the lock is held.
+        let reply = Box::pin(send(&self.client, &mut self.start_release(), None)).await;
         self.finish_release(reply)
     }
 
