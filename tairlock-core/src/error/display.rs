@@ -83,7 +83,9 @@ impl fmt::Display for LossRemedy {
             LossReason::Expired => f.write_str(
                 "; renew it (`renew`), or set a `ttl` that outlasts pauses of the process",
             ),
-            LossReason::Unreachable => f.write_str("; set a `ttl` that outlasts an outage"),
+            LossReason::Unreachable => f.write_str(
+                "; set a `ttl` that outlasts an outage, and look for refused renewals in the log",
+            ),
             LossReason::MaxHold => f.write_str("; finish sooner, or raise `max_hold`"),
             LossReason::LoginRejected => {
                 f.write_str("; provide the current password by `credentials`")

@@ -5,8 +5,8 @@ use std::{fs, time::Duration};
 use tairlock_tests::{
     Proxy, Server,
     driver::{BlockingDriver, Config, Driver},
+    real_time::wait_until,
     test_server::TestServer,
-    wait_until,
 };
 
 use crate::recorder;

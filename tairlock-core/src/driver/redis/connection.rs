@@ -156,7 +156,8 @@ impl RedisConnection {
             };
             if matches!(&endpoint.source, Source::Given(given) if !given.reconnects()) {
                 let text = format!(
-                    "{error}; if the server closes the connection at a command that it does not know, set `command_set`"
+                    "{error}; this connection does not reconnect, so pass a URL or a `ConnectionManager` instead; \
+                     if the server closes the connection at a command that it does not know, set `command_set`"
                 );
                 return Err(BackendError::new(error.kind(), text));
             }
