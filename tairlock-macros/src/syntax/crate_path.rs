@@ -38,19 +38,8 @@ impl RuntimeCrate {
         let package = self.package();
         let name = match crate_name(package) {
             Ok(FoundCrate::Name(name)) => name,
-            // The crate itself declares `extern crate self as …`, and its examples and doc tests see
-            // it under that name anyway. Without a readable manifest the name is the best guess.
-            Ok(FoundCrate::Itself)
-            | Err(
-                proc_macro_crate::Error::CargoManifestDirNotSet
-                | proc_macro_crate::Error::NotFound(_)
-                | proc_macro_crate::Error::CouldNotRead { .. }
-                | proc_macro_crate::Error::InvalidToml { .. }
-                | proc_macro_crate::Error::FailedGettingWorkspaceManifestPath,
-            ) => package.replace('-', "_"),
             // The unit tests expand attributes in this crate, which depends on neither client.
-            Err(_) if cfg!(test) => package.replace('-', "_"),
-            Err(proc_macro_crate::Error::CrateNotFound { .. }) => {
+            Err(proc_macro_crate::Error::CrateNotFound { .. }) if !cfg!(test) => {
                 let kind = match self {
                     Self::Async => "an `async fn`",
                     Self::Blocking => "a plain `fn`",
@@ -63,6 +52,9 @@ impl RuntimeCrate {
                     ),
                 ));
             }
+            // The crate itself declares `extern crate self as …`, and its examples and doc tests see
+            // it under that name anyway. Without a readable manifest the name is the best guess.
+            Ok(FoundCrate::Itself) | Err(_) => package.replace('-', "_"),
         };
         let name = Ident::new(&name, Span::mixed_site());
         Ok(quote_spanned!(Span::mixed_site()=> ::#name))
