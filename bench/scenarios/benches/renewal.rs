@@ -173,7 +173,7 @@ fn renewals(server: &Server) -> Outcome<u64> {
     let stats: String = redis::cmd("INFO").arg("commandstats").query(&mut server.cli())?;
     let calls = |line: &str| {
         let (name, rest) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
-        ["evalsha", "set"].contains(&name).then(|| rest.split(',').next()?.parse::<u64>().ok())?
+        (name == "pexpire").then(|| rest.split(',').next()?.parse::<u64>().ok())?
     };
     Ok(stats.lines().filter_map(calls).sum())
 }

@@ -76,7 +76,7 @@ fn renewals_are_batched_by_node(driver: &dyn Driver) {
     cluster.proxies().iter().for_each(tairlock_tests::Proxy::clear);
     for proxy in &cluster.proxies()[..3] {
         // About 30 each, and again a third of the TTL later. Each renewal is followed by a read of the watched key.
-        assert!(proxy.wait_for("SET", 64, HANG_TIMEOUT), "{:?}", proxy.texts());
+        assert!(proxy.wait_for("EVALSHA", 64, HANG_TIMEOUT), "{:?}", proxy.texts());
         assert!(proxy.round_trips() <= 60, "one by one: {} trips", proxy.round_trips());
     }
     for guard in &held {

@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use tairlock::{BackendErrorKind, Client, Error, Holder, LockGuard, ReleaseOutcome};
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server, proxy::Command, real_time::wait_until, server::Builder,
+    targets::tair,
 };
 
 use crate::executor::{Executor, for_each_executor, yield_once};
@@ -129,8 +130,8 @@ fn cancelled_caller_harms_no_other(executor: &impl Executor) {
 /// Tair's proxy refuses the requests of a connection beyond 1,000 pending ones. Callers and renewals have a connection each.
 fn pending_commands_stay_below_tairs_limit(executor: &impl Executor) {
     const KEYS: usize = 1_200;
-    // Its renewals are a `SET` each, which nothing coalesces.
-    let (_server, proxy, client) = connected_by_proxy_to(executor, Server::valkey9());
+    // Its renewals are a `CAS` each, which nothing coalesces.
+    let (_server, proxy, client) = connected_by_proxy_to(executor, tair(Server::valkey9()));
     let latency = Duration::from_millis(300);
     proxy.delay(latency);
     // No command is answered within `latency`, so those that arrive within that time are pending together.
@@ -150,7 +151,7 @@ fn pending_commands_stay_below_tairs_limit(executor: &impl Executor) {
     {
         extended.expect("an extension");
     }
-    let pending = most_pending("SET");
+    let pending = most_pending("CAS");
     assert!((1..1_000).contains(&pending), "{pending}");
     proxy.heal();
 }
