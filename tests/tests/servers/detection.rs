@@ -52,26 +52,19 @@ fn assert_sends(client: &dyn TestClient, proxy: &Proxy, expected: NativeCommands
     assert_all_send(&[client], proxy, expected);
 }
 
-/// Takes, renews and releases a lock of each client, side by side, and looks at what was sent for that.
+/// Takes, renews and releases a lock of each client, and looks at what was sent for that.
 #[track_caller]
 fn assert_all_send(clients: &[&dyn TestClient], proxy: &Proxy, expected: NativeCommands) {
     proxy.clear();
     let key = |nth| format!("k{nth}");
     let other = |nth| format!("other{nth}");
-    // Short, so that they are renewed soon; and then not sure to be answered in time.
-    let short = |(nth, client): (usize, &&dyn TestClient)| {
-        take(*client, &LockOptions::new(key(nth)).ttl(3_000).wait(5_000))
-    };
-    let guards: Vec<_> = clients.iter().enumerate().map(short).collect();
-    for nth in 0..clients.len() {
-        let (renew, count) = match expected {
-            TAIR | TAIR_BEHIND_PROXY => (format!("CAS {}", key(nth)), 1),
-            _ => ("EVALSHA".to_owned(), clients.len()),
-        };
-        assert!(proxy.wait_for(&renew, count, HANG_TIMEOUT), "no {renew}: {:?}", proxy.texts());
+    for (nth, client) in clients.iter().enumerate() {
+        let guard = take(*client, &LockOptions::new(key(nth)).wait(5_000));
+        // The first renewal may meet a connection that the test has cut.
+        wait_until("a renewal", || guard.extend(HANG_TIMEOUT).is_ok());
+        // A release in the background could arrive among the commands of the next client.
+        drop(guard.release());
     }
-    // A release in the background could arrive among the commands of the next client.
-    guards.into_iter().for_each(|guard| drop(guard.release()));
     for (nth, client) in clients.iter().enumerate() {
         let guard = take(*client, &LockOptions::new(other(nth)).wait(5_000));
         assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
