@@ -120,7 +120,8 @@ impl Level {
         // Both levels name all three packages, so that they share one build of the dependencies.
         let targets = self.suites().flat_map(|suite| ["--test", suite.target]);
         let packages = ["-p", "tairlock-tests", "-p", "tairlock-offline", "-p", "tairlock-cli"];
-        let features = ["--no-default-features", "--features", "tokio,http,simulations,events"];
+        let features =
+            ["--no-default-features", "--features", "tokio,tairlock-tests/http,simulations,events"];
         packages.into_iter().chain(features).chain(targets).collect()
     }
 }
