@@ -11,7 +11,7 @@ use tairlock_core::{
     dialect::{self, Batch},
     driver::{
         BoxFuture,
-        redis::{command, command_error, pipeline, reply},
+        redis::{command_error, pipeline, reply},
     },
 };
 
@@ -30,26 +30,17 @@ impl RawConnection {
     }
 
     /// Sends `batch`, and returns a reply for each of its commands.
+    ///
+    /// A single command is a pipeline too. Otherwise redis-rs would report a connection that ends inside the reply as a parse error.
     async fn send_batch(mut self, batch: Batch) -> Replies {
-        let connection: &mut (dyn ConnectionLike + Send) = match &mut self {
-            Self::Multiplexed(connection) => connection,
-            Self::Manager(manager) => manager,
+        let (pipeline, count) = (pipeline(&batch), dialect::awaited_replies(&batch));
+        drop(batch);
+        let sending = match &mut self {
+            Self::Multiplexed(connection) => connection.req_packed_commands(&pipeline, 0, count),
+            Self::Manager(manager) => manager.req_packed_commands(&pipeline, 0, count),
         };
-        let replies = match (&batch[..], dialect::awaited_replies(&batch)) {
-            // A pipeline of one command would cost redis-rs several allocations more.
-            ([only], 1) => {
-                let command = command(only);
-                drop(batch);
-                connection.req_packed_command(&command).await.map(|value| vec![reply(value)])
-            }
-            (_, count) => {
-                let pipeline = pipeline(&batch);
-                drop(batch);
-                let values = connection.req_packed_commands(&pipeline, 0, count).await;
-                values.map(|values| values.into_iter().map(reply).collect())
-            }
-        };
-        replies.map_err(|error| command_error(&error))
+        let values = sending.await.map_err(|error| command_error(&error))?;
+        Ok(values.into_iter().map(reply).collect())
     }
 }
 
