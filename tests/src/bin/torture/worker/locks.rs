@@ -139,7 +139,10 @@ impl Caller<'_> {
 
     /// Hundreds of guards that are dropped at once.
     pub(super) fn many_guards(&mut self) {
+        let healed = self.job.healed();
         let guards: Vec<_> = (0..300)
+            // On a busy machine, the remaining confirmed acquires would take longer than a process has for its end.
+            .take_while(|_| !healed.exists())
             .map_while(|number| {
                 let key = format!("many:{}:{}:{number}", self.job.number, self.number);
                 self.acquire(LockOptions::new(key).ttl(1_500))
