@@ -83,7 +83,7 @@ static SUITES: &[Suite] = &[
     },
     all(Level::Servers, "servers"),
     Suite {
-        prefixes: &["subscriber::"],
+        prefixes: &["subscriber::", "recovery::pool_queue::"],
         folders: &["driver/redis/"],
         is_exhaustive: true,
         ..all(Level::Servers, "servers")
@@ -93,7 +93,12 @@ static SUITES: &[Suite] = &[
     all(Level::Servers, "confirmation"),
     all(Level::Servers, "not_acquired"),
     all(Level::Servers, "deployments"),
-    all(Level::Servers, "http"),
+    Suite {
+        prefixes: &["idempotency_record::"],
+        folders: &["driver/once/"],
+        is_exhaustive: true,
+        ..all(Level::Servers, "http")
+    },
     all(Level::Servers, "cli"),
 ];
 

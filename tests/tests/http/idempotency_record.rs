@@ -128,6 +128,17 @@ async fn unrecorded_response_is_returned_unless_rerun() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn close_waits_until_the_response_is_recorded() {
+    let server = start_server();
+    let idempotency = process(&server, OnIncomplete::Reject).await;
+    let execution = begin(&idempotency).await;
+    let mut closing = Box::pin(idempotency.close());
+    assert!(futures_util::FutureExt::now_or_never(&mut closing).is_none());
+    complete(execution, b"receipt").await.expect("a record");
+    with_timeout(closing).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn lost_reply_to_begun_blocks_no_key() {
     let server = start_server();
     // The server learns the scripts, so that the write below is applied.

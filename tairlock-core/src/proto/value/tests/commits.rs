@@ -97,6 +97,18 @@ fn idle_commit_in_another_runtime_is_replaced() {
 }
 
 #[test]
+fn update_behind_a_request_looks_for_a_new_committer_before_its_deadline() {
+    let mut server = server();
+    let mut client = Client::new(&mut server);
+    let _sent = group::<1>(&mut client, CommitScope::All);
+    let (mut commit, _) = send(&mut client, &mut server);
+    assert!(matches!(commit.poll(at(0)), Step::Wait(_)));
+    let mut next = update_in(&client, CommitScope::All, 0);
+    client.append(&mut next, "n", at(0));
+    assert_eq!(client.poll(&mut next, at(0)).err(), Some(at(1_500)));
+}
+
+#[test]
 fn first_waiting_member_has_the_takeover_timer() {
     let mut server = server();
     let mut client = Client::new(&mut server);
