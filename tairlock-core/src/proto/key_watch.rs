@@ -2,17 +2,13 @@
 
 use std::time::Duration;
 
-use super::{RequestId, listener::REFUSED_PAUSE};
+use super::{RequestId, listener::REFUSED_PAUSE, throttle::Throttle};
 use crate::{BackendError, BackendErrorKind, time::Timestamp};
 
 /// The time after which a key is read again. A listener can be lost without a sign.
 const ARMED_FOR: Duration = Duration::from_secs(2);
 /// The pause after a failed read. A listener that connects ends it by an invalidation.
 const ERROR_PAUSE: Duration = Duration::from_secs(1);
-/// The number of invalidations that are followed at once, and the time after which one more is. A server whose tracking table is
-/// full answers each read with an invalidation.
-const BURST: u32 = 8;
-const INTERVAL: Duration = Duration::from_millis(100);
 
 /// The tracking of one key. Each invalidation ends it, and a read begins it again.
 #[derive(Debug, Default)]
@@ -83,22 +79,5 @@ impl KeyWatch {
     pub(super) fn on_invalidation(&mut self, now: Timestamp) -> bool {
         self.state = State::Unarmed;
         self.throttle.try_take(now)
-    }
-}
-
-/// A token bucket of [`BURST`] tokens, which gains one in each [`INTERVAL`].
-#[derive(Debug, Default)]
-struct Throttle {
-    full_at: Timestamp,
-}
-
-impl Throttle {
-    fn try_take(&mut self, now: Timestamp) -> bool {
-        let full_at = self.full_at.max(now) + INTERVAL;
-        let has_token = full_at.since(now) <= INTERVAL * BURST;
-        if has_token {
-            self.full_at = full_at;
-        }
-        has_token
     }
 }

@@ -2,7 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Channel, Event, RequestId, StateMachine, Step, listener::REFUSED_PAUSE};
+use super::{
+    Channel, Event, RequestId, StateMachine, Step, listener::REFUSED_PAUSE, throttle::Throttle,
+};
 use crate::{
     BackendError, BackendErrorKind, Token, election::LeaderState, proto::callers::KeyObserver,
     time::Timestamp,
@@ -29,6 +31,8 @@ pub struct LeaderWatch {
     limit: Duration,
     state: State,
     read_at: Timestamp,
+    /// Counts the reads since the last output. Only reads that find no change delay later ones.
+    throttle: Throttle,
     /// Whether the key may have changed since the read in flight was sent.
     has_changed: bool,
     /// The time from which the tracking connection is used.
@@ -66,6 +70,7 @@ impl LeaderWatch {
             limit,
             state: State::ReadAt(Timestamp::default()),
             read_at: Timestamp::default(),
+            throttle: Throttle::default(),
             has_changed: false,
             tracks_from: Timestamp::default(),
             mismatches: 0,
@@ -121,12 +126,14 @@ impl LeaderWatch {
         if self.reported.as_ref() != Some(&reported) {
             self.reported = Some(reported);
             self.output = Some(output);
+            self.throttle = Throttle::default();
         }
     }
 
     fn read_soon(&mut self, now: Timestamp) {
         if let State::ReadAt(at) = &mut self.state {
-            *at = (*at).min(now.max(self.read_at + MIN_INTERVAL));
+            let allowed_at = now + self.throttle.delay(now);
+            *at = (*at).min(allowed_at.max(self.read_at + MIN_INTERVAL));
         }
     }
 }
@@ -148,6 +155,7 @@ impl StateMachine for LeaderWatch {
             State::ReadAt(_) => {
                 let is_tracked = now >= self.tracks_from;
                 let channel = if is_tracked { Channel::Tracking } else { Channel::Command };
+                self.throttle.try_take(now);
                 self.next_id += 1;
                 let id = RequestId(self.next_id);
                 (self.state, self.read_at) = (State::InFlight(id, channel), now);

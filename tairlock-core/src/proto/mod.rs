@@ -24,6 +24,7 @@ mod sentinel;
 mod single;
 #[cfg(test)]
 mod tests;
+mod throttle;
 pub mod value;
 
 use std::time::Duration;

@@ -159,3 +159,33 @@ fn change_during_a_read_leads_to_another_one() {
     watch.handle(Event::Reply(id, vacant), at(6));
     assert!(matches!(watch.poll(at(6)), Step::Wait(Timestamp::NEVER)));
 }
+
+/// A server whose tracking table is full answers each read with an invalidation.
+#[test]
+fn invalidations_without_a_change_are_throttled() {
+    let Observed { mut watch, mut store, .. } = Observed::new();
+    let (mut now, mut reads) = (at(0), 0);
+    while now < at(10_000) {
+        match watch.poll(now) {
+            Step::Done(_) => {}
+            Step::Wait(until) => now = until,
+            Step::Send { id, op, .. } => {
+                reads += 1;
+                watch.handle(Event::Reply(id, store.apply(&op, now)), now);
+                watch.handle(Event::KeyChanged, now);
+            }
+        }
+    }
+    assert_eq!(reads, 108, "a burst, and then ten a second");
+}
+
+#[test]
+fn quick_changes_of_the_leader_are_not_throttled() {
+    let mut observed = Observed::new();
+    for term in 0..30 {
+        let (name, elected_at) = (format!("leader-{term}"), at(term * 10));
+        observed.elect(&name, 10, elected_at);
+        let (now, output) = observed.next(elected_at, at(1_000));
+        assert_eq!((now, leader(output)), (elected_at, Some(token(&name))));
+    }
+}
