@@ -58,6 +58,14 @@ failures_in() {
     ' "$1" | tail -n 300
 }
 
+# Passes on the output of `cargo test`, and fails if no test ran. Cargo itself succeeds when a filter matches nothing.
+require_a_test() {
+    tee "$scratch/tests"
+    grep -q '^running [1-9]' "$scratch/tests" && return
+    echo 'error: no test ran' >&2
+    return 1
+}
+
 # skip NAME WHY: a step that can't be done here, and is not counted as done.
 skip() {
     step_names+=("$1")
