@@ -33,6 +33,8 @@ pub(super) struct Record<R> {
     last_arrival: u64,
     /// The number of writes without a reply, which may still reach the server.
     unanswered: u32,
+    /// The number of writes that were sent for a missing record. No version guards them, so each can succeed after a removal.
+    creations: u32,
 }
 
 impl<R: RecordValue> Record<R> {
@@ -45,7 +47,17 @@ impl<R: RecordValue> Record<R> {
         request.timeout = std::time::Duration::ZERO;
         let (client, local) = (Arc::clone(client), client.state.records.join(&request.key));
         let known = CachedValue::Unknown;
-        Self { client, request, local, creates: true, codec, known, last_arrival: 0, unanswered: 0 }
+        Self {
+            client,
+            request,
+            local,
+            creates: true,
+            codec,
+            known,
+            last_arrival: 0,
+            unanswered: 0,
+            creations: 0,
+        }
     }
 
     /// Reads the record, and retries transient errors until `deadline`.
@@ -102,6 +114,7 @@ impl<R: RecordValue> Record<R> {
         let Some(op) = self.write_op(stored, new)? else { return Ok(true) };
         let before = std::mem::take(&mut self.known);
         self.unanswered += 1;
+        self.creations += u32::from(found.is_none());
         let key = op.key.clone();
         match self.send(&op).await? {
             // The doubt is about the record, so it is not reported to an enclosing run as one about the work.
@@ -119,6 +132,27 @@ impl<R: RecordValue> Record<R> {
                 }
                 outcome.written(&op).map(|_| true)
             }
+        }
+    }
+
+    /// Waits until the unanswered writes of `begun` have arrived, or until the server has answered reads for one response timeout.
+    ///
+    /// A write is held up on its connection. The undo takes another one, arrives first, and leaves the record missing. The write
+    /// would then block work that was never done. An outage holds the write up too, so only the time after a reply counts.
+    pub(super) async fn await_late_writes(&mut self, begun: Option<&R>) -> Result<(), Error> {
+        if !self.has_unanswered_write() {
+            return Ok(());
+        }
+        let mut stored = self.fetch().await?;
+        let state = &self.client.state;
+        let mut retries = Retries::until(&self.client, state.clock.now() + state.timeouts.response);
+        loop {
+            let found = stored.map(|it| self.decode(&it.value)).transpose()?;
+            let have_all_arrived = found.as_ref() == begun && self.creations <= 1;
+            if have_all_arrived || !retries.pause(&self.client).await {
+                return Ok(());
+            }
+            stored = self.fetch().await?;
         }
     }
 
@@ -145,7 +179,7 @@ impl<R: RecordValue> Record<R> {
     }
 
     /// Reads the record in one attempt, even if the client is closed.
-    pub(super) async fn fetch(&mut self) -> Result<Option<StoredValue>, Error> {
+    async fn fetch(&mut self) -> Result<Option<StoredValue>, Error> {
         let op = self.request.read();
         self.send(&op).await?.read(&op)
     }

@@ -50,6 +50,8 @@ pub(super) struct RunWriter<R, G> {
     /// Returns whether the run's owner wants to stop waiting for it. The owner notices the drop of this function.
     pub(super) is_owner_closed: Option<Box<dyn Fn() -> bool + Send + Sync>>,
     pub(super) begun: Option<R>,
+    /// Whether the undo has waited for late writes of *begun*, which its retries need not repeat.
+    has_awaited_begun: bool,
     /// The time for which *begun* is stored.
     lifetime: Duration,
     ttl: Duration,
@@ -76,6 +78,7 @@ impl<R: RecordValue, G: DriverGuard> RunWriter<R, G> {
             stage: Stage::Admitted,
             is_owner_closed: None,
             begun: None,
+            has_awaited_begun: false,
             lifetime,
             ttl,
         })
@@ -127,6 +130,10 @@ impl<R: RecordValue, G: DriverGuard> RunWriter<R, G> {
                 None
             }
         };
+        if done.is_none() && !self.has_awaited_begun {
+            self.record.await_late_writes(self.begun.as_ref()).await?;
+            self.has_awaited_begun = true;
+        }
         // A rerun loses its lease, an operator forgets the record, and the rerun fails. If its undo stored the earlier run's record
         // again, it would block work that has been reconciled.
         self.record.creates = done.is_some();
@@ -173,7 +180,6 @@ impl<R: RecordValue, G: DriverGuard> RunWriter<R, G> {
         let client = Arc::clone(&self.record.client);
         let clock = &client.state.clock;
         let mut retries = Retries::until(&client, clock.now() + self.lifetime);
-        self.await_unanswered_begun().await;
         let mut unanswered_since = None;
         loop {
             let is_owner_closed =
@@ -201,26 +207,6 @@ impl<R: RecordValue, G: DriverGuard> RunWriter<R, G> {
             }
             if !retries.pause(&client).await {
                 return Err(error);
-            }
-        }
-    }
-
-    /// Gives a write of *begun* that has no reply one response timeout to arrive.
-    ///
-    /// The caller is cancelled while the write is on its way. The undo takes another connection, arrives first, and finds nothing
-    /// to remove. The write would then block work that never ran.
-    async fn await_unanswered_begun(&mut self) {
-        if !self.is_begun_unanswered() {
-            return;
-        }
-        let client = Arc::clone(&self.record.client);
-        let deadline = client.state.clock.now() + client.state.timeouts.response;
-        let mut retries = Retries::until(&client, deadline);
-        loop {
-            let stored = self.record.fetch().await.ok().flatten();
-            let found = stored.and_then(|stored| self.record.decode(&stored.value).ok());
-            if found == self.begun || !retries.pause(&client).await {
-                return;
             }
         }
     }

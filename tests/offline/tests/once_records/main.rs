@@ -6,6 +6,7 @@ mod ends;
 mod errors;
 mod forgotten;
 mod identity;
+mod late_begun;
 mod waiters;
 
 use std::{
