@@ -76,10 +76,12 @@ pub async fn force_release_holder(
 /// # Errors
 /// As `Client::force_release`.
 pub async fn force_release(client: &ClientCore, key: Key) -> Result<Option<Holder>, Error> {
+    // The holder may notice its loss before the reply arrives, and the client then no longer knows its token.
+    let held = client.lease_worker.with_manager(|manager| manager.tokens_of(&key));
     // Not idempotent: a second one could release the lock of the next holder.
     let reply = client.request(Op::ForceRelease(key.clone()), false).await?;
     let holder = Holder::from_reply(key.clone(), Operation::ForceRelease, reply, |token| {
-        forget(client, token)
+        forget(client, token) || held.contains(token)
     });
     client.state.keys.on_changed(&key);
     holder

@@ -8,7 +8,7 @@ use super::{
     InFlight, LeaseManager, grant::ReleasePlan, node_queue::LeaseChannel, releases::PendingRelease,
 };
 use crate::{
-    BackendError, BackendErrorKind, LeaseState, LossReason, ReleaseOutcome, Token, Ttl,
+    BackendError, BackendErrorKind, Key, LeaseState, LossReason, ReleaseOutcome, Token, Ttl,
     lease::Lease,
     op::{Op, Response, response_timeout},
     proto::{
@@ -94,6 +94,13 @@ impl<R: Clone> LeaseManager<R> {
         self.leases.values().any(|managed| managed.lease.token() == token)
             || self.releases.contains(token)
             || self.keys.has_lease(token)
+    }
+
+    /// Returns the tokens with which this client holds `key`.
+    #[must_use]
+    pub fn tokens_of(&self, key: &Key) -> Vec<Token> {
+        let leases = self.leases.values().map(|managed| &managed.lease);
+        leases.filter(|lease| lease.key() == key).map(|lease| lease.token().clone()).collect()
     }
 
     /// Records that this client force-released the key of `token`: the holder's lease is lost at once. Returns whether

@@ -86,3 +86,16 @@ async fn body_is_cut_off_for_every_reason_of_a_loss() {
         }
     }
 }
+
+#[tokio::test]
+async fn forced_release_knows_its_own_holder_whose_loss_precedes_the_reply() {
+    for (machine, is_own) in [("holder", true), ("operator", false)] {
+        let store = TestStore::new();
+        let guard = store.machine("holder").lock("k").acquire().await.unwrap();
+        store.advance(secs(1)).await;
+        store.inject(Fault::slow(secs(1) / 2).during(Operation::ForceRelease));
+        let holder = store.run(store.machine(machine).force_release("k")).await.unwrap();
+        assert_eq!(holder.unwrap().is_own(), is_own);
+        assert!(!guard.is_held());
+    }
+}
