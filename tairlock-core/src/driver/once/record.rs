@@ -14,6 +14,9 @@ use crate::{
     value::{BaseValue, CachedValue, StoredValue, ValueAction, ValueOp, ValueRequest, WriteId},
 };
 
+/// A failed read restarts the wait for late writes. Without a limit, a server that fails some reads would keep the lock held.
+const MAX_WAITS: u32 = 3;
+
 /// A decoded record. Two are equal if they are the same state of the same run.
 pub trait RecordValue: Clone + PartialEq + Send + Sync + 'static {}
 
@@ -24,8 +27,8 @@ pub(super) struct Record<R> {
     pub(super) client: Arc<ClientCore>,
     pub(super) request: ValueRequest,
     pub(super) local: LocalRecord,
-    /// Whether a write stores the record if it is missing.
-    pub(super) creates: bool,
+    /// Whether further writes take back the *begun* of this caller.
+    pub(super) is_undoing: bool,
     codec: Codec<R>,
     /// The stored record according to the last reply. It is unknown from the start of a write until its reply.
     known: CachedValue,
@@ -35,6 +38,8 @@ pub(super) struct Record<R> {
     unanswered: u32,
     /// The number of writes that were sent for a missing record. No version guards them, so each can succeed after a removal.
     creations: u32,
+    /// How often the wait for late writes may still start.
+    waits_left: u32,
 }
 
 impl<R: RecordValue> Record<R> {
@@ -51,12 +56,13 @@ impl<R: RecordValue> Record<R> {
             client,
             request,
             local,
-            creates: true,
+            is_undoing: false,
             codec,
             known,
             last_arrival: 0,
             unanswered: 0,
             creations: 0,
+            waits_left: MAX_WAITS,
         }
     }
 
@@ -97,6 +103,10 @@ impl<R: RecordValue> Record<R> {
     ///
     /// After [`Error::NotReplicated`], the primary has `new`.
     async fn try_replace(&mut self, old: Option<&R>, new: Option<&R>) -> Result<bool, Error> {
+        if self.is_undoing && self.waits_left > 0 {
+            self.await_late_writes(old).await?;
+            self.waits_left = 0;
+        }
         let stored = match self.known.clone() {
             CachedValue::Unknown => self.fetch().await?,
             CachedValue::Absent => None,
@@ -106,7 +116,9 @@ impl<R: RecordValue> Record<R> {
         if !may_replace(found.as_ref(), old, new) {
             return Ok(false);
         }
-        let new = new.filter(|_| self.creates || found.is_some());
+        // A rerun loses its lease, an operator forgets the record, and the rerun fails. If its undo stored the earlier run's record
+        // again, it would block work that has been reconciled.
+        let new = new.filter(|_| !self.is_undoing || found.is_some());
         // A read proves nothing about the replicas, so a write that needs their confirmation is made again.
         if found.as_ref() == new && self.request.confirm.is_none() {
             return Ok(true);
@@ -129,6 +141,7 @@ impl<R: RecordValue> Record<R> {
                 self.unanswered -= 1;
                 if matches!(outcome, ValueOutcome::Failed(_)) {
                     self.known = before;
+                    self.creations -= u32::from(found.is_none());
                 }
                 outcome.written(&op).map(|_| true)
             }
@@ -139,11 +152,12 @@ impl<R: RecordValue> Record<R> {
     ///
     /// A write is held up on its connection. The undo takes another one, arrives first, and leaves the record missing. The write
     /// would then block work that was never done. An outage holds the write up too, so only the time after a reply counts.
-    pub(super) async fn await_late_writes(&mut self, begun: Option<&R>) -> Result<(), Error> {
+    async fn await_late_writes(&mut self, begun: Option<&R>) -> Result<(), Error> {
         if !self.has_unanswered_write() {
             return Ok(());
         }
         let mut stored = self.fetch().await?;
+        self.waits_left -= 1;
         let state = &self.client.state;
         let mut retries = Retries::until(&self.client, state.clock.now() + state.timeouts.response);
         loop {

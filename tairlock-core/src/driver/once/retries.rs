@@ -18,7 +18,7 @@ pub(super) struct Retries {
 
 impl Retries {
     pub(super) fn until(client: &ClientCore, deadline: Timestamp) -> Self {
-        // After an outage that has cost the lease, other clients can find the outcome unknown for one longest pause.
+        // After an outage that has cost the lease, the longest pause adds to the time in which others find the outcome unknown.
         let [shortest, first, longest] = [1, 8, 250].map(Duration::from_millis);
         let backoff = Backoff::new(client.state.next_seed(), shortest, first, longest);
         Self { deadline, backoff, is_first: true }

@@ -50,8 +50,6 @@ pub(super) struct RunWriter<R, G> {
     /// Returns whether the run's owner wants to stop waiting for it. The owner notices the drop of this function.
     pub(super) is_owner_closed: Option<Box<dyn Fn() -> bool + Send + Sync>>,
     pub(super) begun: Option<R>,
-    /// Whether the undo has waited for late writes of *begun*, which its retries need not repeat.
-    has_awaited_begun: bool,
     /// The time for which *begun* is stored.
     lifetime: Duration,
     ttl: Duration,
@@ -78,7 +76,6 @@ impl<R: RecordValue, G: DriverGuard> RunWriter<R, G> {
             stage: Stage::Admitted,
             is_owner_closed: None,
             begun: None,
-            has_awaited_begun: false,
             lifetime,
             ttl,
         })
@@ -130,13 +127,7 @@ impl<R: RecordValue, G: DriverGuard> RunWriter<R, G> {
                 None
             }
         };
-        if done.is_none() && !self.has_awaited_begun {
-            self.record.await_late_writes(self.begun.as_ref()).await?;
-            self.has_awaited_begun = true;
-        }
-        // A rerun loses its lease, an operator forgets the record, and the rerun fails. If its undo stored the earlier run's record
-        // again, it would block work that has been reconciled.
-        self.record.creates = done.is_some();
+        self.record.is_undoing = done.is_none();
         let change = (self.begun.as_ref(), done.or(self.earlier.as_ref()));
         let is_written = match self.record.replace(change, deadline, || true).await {
             // If a failover loses this write, the confirmed *begun* remains, and nothing runs twice.

@@ -7,6 +7,7 @@ mod errors;
 mod forgotten;
 mod identity;
 mod late_begun;
+mod undo_wait;
 mod waiters;
 
 use std::{
