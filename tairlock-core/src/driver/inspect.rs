@@ -76,6 +76,10 @@ pub async fn force_release_holder(
 /// # Errors
 /// As `Client::force_release`.
 pub async fn force_release(client: &ClientCore, key: Key) -> Result<Option<Holder>, Error> {
+    // The child of a fork counts as closed, and may have inherited the manager's mutex in its locked state.
+    if client.state.is_closed() {
+        return Err(Error::Closed);
+    }
     // The holder may notice its loss before the reply arrives, and the client then no longer knows its token.
     let held = client.lease_worker.with_manager(|manager| manager.tokens_of(&key));
     // Not idempotent: a second one could release the lock of the next holder.
