@@ -8,6 +8,7 @@ use std::{
     net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream},
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
     thread::{self, JoinHandle},
+    time::Instant,
 };
 
 /// A link from a free port of 127.0.0.1 to one address; it ends when dropped.
@@ -28,6 +29,7 @@ struct Shared {
 struct State {
     mode: LinkMode,
     open: Vec<TcpStream>,
+    backs_off: bool,
     /// The address that has replaced the first one.
     redirected: Option<SocketAddr>,
 }
@@ -73,6 +75,14 @@ impl TcpLink {
             }
         });
         Ok(Self { addr, shared, acceptor: Some(acceptor) })
+    }
+
+    /// Delays stalled bytes by a further eighth of their wait, as the backoff of TCP's retransmissions does. After a stall, newer
+    /// connections then overtake older ones.
+    #[must_use]
+    pub fn with_backoff(self) -> Self {
+        self.shared.lock().backs_off = true;
+        self
     }
 
     /// The near end.
@@ -131,10 +141,15 @@ fn pass(shared: &Shared, mut from: TcpStream, mut to: TcpStream) {
     let mut buffer = [0; 16 * 1024];
     while let Ok(count @ 1..) = from.read(&mut buffer) {
         let mut state = shared.lock();
+        let stalled_at = (state.backs_off && state.mode == LinkMode::Stalled).then(Instant::now);
         while state.mode == LinkMode::Stalled {
             state = shared.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
         drop(state);
+        if let Some(stalled_at) = stalled_at {
+            #[expect(clippy::disallowed_methods, reason = "the delay is the fault")]
+            thread::sleep(stalled_at.elapsed() / 8);
+        }
         if to.write_all(&buffer[..count]).is_err() {
             break;
         }

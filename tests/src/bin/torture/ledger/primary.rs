@@ -24,7 +24,8 @@ pub(super) struct Primary {
 impl Primary {
     pub(super) fn start(kind: fn() -> Builder) -> Result<Self, Error> {
         let server = kind().start()?;
-        let (endpoint, replication) = (TcpLink::to(server.addr())?, TcpLink::to(server.addr())?);
+        let endpoint = TcpLink::to(server.addr())?.with_backoff();
+        let replication = TcpLink::to(server.addr())?;
         let replica = follow(kind, &server, &replication)?;
         Ok(Self { kind, endpoint, replica, replication, server })
     }
