@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use serde::Serialize;
+use tairlock::Codec;
 
 use super::report_in_progress;
 use crate::{
@@ -31,7 +32,7 @@ pub(crate) async fn forget(
     let client = connect(target).await?;
     let removes = |once: &OnceSummary| !arguments.unknown || once.state == OnceState::Unknown;
     let forget = async |key: &[u8]| {
-        let once = client.once::<()>(key).wait(arguments.wait);
+        let once = client.once_with(key, Codec::BYTES).wait(arguments.wait);
         let found = once.forget_if(|bytes| removes(&OnceSummary::of_locked(key, bytes))).await?;
         Ok(found.map(|bytes| OnceSummary::of_locked(key, &bytes)))
     };
