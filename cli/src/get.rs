@@ -1,7 +1,7 @@
 //! `tairlock get`: a versioned or a fenced value.
 
 use std::{
-    io::{self, IsTerminal as _, Write as _},
+    io::{self, IsTerminal as _},
     process::ExitCode,
 };
 
@@ -14,7 +14,7 @@ use crate::{
     deployment::connect,
     exit_code,
     keys::{explain_missing, look_up},
-    output::{Content, is_wrong_type, key_field, print, print_json, report, shown},
+    output::{Content, is_wrong_type, key_field, print, print_json, print_raw, report, shown},
 };
 
 /// A value, as JSON. It has either a version or a fence.
@@ -49,10 +49,7 @@ pub(crate) async fn get(
     let record = found?.unwrap_or_else(|| Record::new(&key, None));
     match &record.value {
         _ if json => print_json(&record)?,
-        Some(value) if arguments.raw && !io::stdout().is_terminal() => {
-            io::stdout().write_all(&value.0)?;
-            io::stdout().flush()?;
-        }
+        Some(value) if arguments.raw && !io::stdout().is_terminal() => print_raw(&value.0)?,
         Some(value) => print(&(value.text() + "\n"))?,
         None => {
             report(&format!(

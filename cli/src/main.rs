@@ -22,7 +22,7 @@ mod release;
 mod run;
 mod watch;
 
-use std::{io, process::ExitCode};
+use std::process::ExitCode;
 
 use arguments::{Arguments, Command};
 use clap::{CommandFactory as _, Parser as _, builder::Styles};
@@ -50,11 +50,6 @@ fn on_usage(error: &clap::Error) -> ExitCode {
 }
 
 fn on_error(error: &anyhow::Error, json: bool) -> ExitCode {
-    let is_closed = |error: &io::Error| error.kind() == io::ErrorKind::BrokenPipe;
-    if error.downcast_ref().is_some_and(is_closed) {
-        // The reader, such as `head`, has seen enough.
-        return ExitCode::SUCCESS;
-    }
     let text = error.downcast_ref().map_or_else(|| format!("{error:#}"), output::with_flags);
     output::report_error(&text, json);
     ExitCode::from(exit_code::FAILED)

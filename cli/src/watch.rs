@@ -15,7 +15,7 @@ use crate::{
     deployment::{Deployment, connect_sources},
     inspect::query,
     keys::explain_missing,
-    output::{LockRecord, print, print_json, report_error, without_passwords},
+    output::{LockRecord, is_closed, print, print_json, report_error, without_passwords},
 };
 
 /// Moves the cursor to the beginning of the line above, and clears the rest of the screen.
@@ -24,7 +24,7 @@ const REDRAW: &str = "\u{1b}[A\r\u{1b}[J";
 /// Switch the terminal's own wrapping of lines off and on. A line of wide characters would take more rows than counted.
 const WRAPPING: [&str; 2] = ["\u{1b}[?7l", "\u{1b}[?7h"];
 
-/// Prints the lock until the process is interrupted, or until the lock is free. An outage of the server does not end it.
+/// Prints the lock until the process is interrupted, nobody reads, or the lock is free. An outage of the server does not end it.
 pub(crate) async fn watch(
     arguments: &WatchArguments,
     target: &TargetArguments,
@@ -71,7 +71,10 @@ pub(crate) async fn watch(
             }
         }
         let is_known = records.iter().flatten().count() > servers / 2;
-        if arguments.until_free && is_known && !records.iter().flatten().any(LockRecord::is_held) {
+        let is_free = is_known && !records.iter().flatten().any(LockRecord::is_held);
+        // With `--until-free`, a script takes the exit for a free lock, whether or not it reads the output.
+        let is_done = if arguments.until_free { is_free } else { is_closed() };
+        if is_done {
             return Ok(());
         }
     }

@@ -11,7 +11,8 @@ mod value;
 
 use std::{
     env,
-    io::{self, IsTerminal as _, Write as _},
+    io::{self, IsTerminal as _, Write},
+    sync::atomic::{AtomicBool, Ordering},
 };
 
 use serde::Serialize;
@@ -25,6 +26,9 @@ pub(crate) use table::Table;
 pub(crate) use text::{duration, key_field, millis, shown};
 pub(crate) use value::Content;
 
+/// Whether a write has found that the reader of the standard output is gone.
+static IS_CLOSED: AtomicBool = AtomicBool::new(false);
+
 /// Returns whether a person reads the messages. Under cron, every line would be sent as a mail.
 pub(crate) fn is_interactive() -> bool {
     io::stderr().is_terminal()
@@ -32,9 +36,29 @@ pub(crate) fn is_interactive() -> bool {
 
 /// Prints `text`, without colours unless a terminal reads them.
 pub(crate) fn print(text: &str) -> io::Result<()> {
-    let mut output = anstream::stdout().lock();
-    output.write_all(text.as_bytes())?;
-    output.flush()
+    write(anstream::stdout().lock(), text.as_bytes())
+}
+
+/// Prints exactly these bytes.
+pub(crate) fn print_raw(bytes: &[u8]) -> io::Result<()> {
+    write(io::stdout().lock(), bytes)
+}
+
+/// Writes to the standard output. A closed pipe is no error: its reader, such as `head`, has seen enough, but
+/// `forget a b c` must still remove all three records, and `doctor` must still exit with its verdict.
+fn write(mut output: impl Write, bytes: &[u8]) -> io::Result<()> {
+    match output.write_all(bytes).and_then(|()| output.flush()) {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+            IS_CLOSED.store(true, Ordering::Relaxed);
+            Ok(())
+        }
+        written => written,
+    }
+}
+
+/// Returns whether something was printed after the reader of the standard output had gone.
+pub(crate) fn is_closed() -> bool {
+    IS_CLOSED.load(Ordering::Relaxed)
 }
 
 /// Prints `record` as one line of JSON.

@@ -67,10 +67,14 @@ impl Cli {
         self.output_of(Command::new(TAIRLOCK).args(arguments).env("TAIRLOCK_TIMEOUT", "30s"))
     }
 
+    /// Gives `command` the same variables, and no input.
+    pub(crate) fn prepare<'a>(&self, command: &'a mut Command) -> &'a mut Command {
+        command.envs(self.0.iter().cloned()).stdin(Stdio::null())
+    }
+
     /// Runs another program with the same variables to its end.
     pub(crate) fn output_of(&self, command: &mut Command) -> Output {
-        let command = command.envs(self.0.iter().cloned()).stdin(Stdio::null());
-        let output = command.output().expect("the program runs");
+        let output = self.prepare(command).output().expect("the program runs");
         let text = |bytes| String::from_utf8(bytes).expect("text");
         Output {
             code: output.status.code(),

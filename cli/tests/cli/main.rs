@@ -11,6 +11,7 @@ mod formats;
 mod holders;
 mod input;
 mod once;
+mod pipes;
 mod records;
 mod run;
 mod secrets;
