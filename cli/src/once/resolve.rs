@@ -69,14 +69,24 @@ fn result(arguments: &ResolveArguments) -> anyhow::Result<Vec<u8>> {
         Some(path) => fs::read(path).with_context(|| format!("cannot read {}", path.display()))?,
         None => arguments.result.clone().unwrap_or_default().into_encoded_bytes(),
     };
-    if !arguments.raw {
-        let text = str::from_utf8(&bytes)
-            .context("the result is not UTF-8; pass --raw for another codec than JSON")?;
-        if let Err(error) = serde_json::from_str::<IgnoredAny>(text) {
-            bail!(
-                "the result is not JSON: {error}; write a string as '\"text\"', or pass --raw for another codec"
-            );
-        }
+    if arguments.raw { Ok(bytes) } else { Ok(json_text(&bytes)?.into()) }
+}
+
+/// Returns the JSON in `bytes`, without the byte order mark that an editor may have added.
+fn json_text(bytes: &[u8]) -> anyhow::Result<&str> {
+    // PowerShell's `>` writes UTF-16. With `--raw`, that would be stored as a result that no caller can decode.
+    if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..0x80, 0, _, 0, ..] | [0, 1..0x80, 0, ..] =
+        bytes
+    {
+        bail!("the result is UTF-16 or UTF-32; save it as UTF-8");
     }
-    Ok(bytes)
+    let raw = "--raw is only for a program whose codec is not JSON";
+    let Ok(text) = str::from_utf8(bytes) else {
+        bail!("the result is not UTF-8; save it as UTF-8 ({raw})");
+    };
+    let text = text.trim_start_matches('\u{feff}');
+    if let Err(error) = serde_json::from_str::<IgnoredAny>(text) {
+        bail!("the result is not JSON: {error}; write a string as '\"text\"' ({raw})");
+    }
+    Ok(text)
 }

@@ -92,6 +92,30 @@ fn resolved_result_reaches_the_service_and_keeps_its_expiry() {
     assert!(left > 6 * 86_400, "{left}");
 }
 
+/// The error advised `--raw`, which would have stored a result that no caller can decode.
+#[test]
+fn result_file_of_a_windows_editor_is_read_or_explained() {
+    let (server, cli) = server();
+    assert!(pay(&server, "order").is_err());
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let resolve = |bytes: &[u8]| {
+        fs::write(&file, bytes).expect("its content");
+        cli.output(&["resolve", "order", "--file", file.path().to_str().expect("text")])
+    };
+    let text = "\u{feff}\"reçu 7\"\r\n";
+    for order in [u16::to_le_bytes, u16::to_be_bytes] {
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(order).collect();
+        for refused in [resolve(&utf16), resolve(&utf16[2..])] {
+            assert!(refused.code == Some(125) && refused.stderr.contains("UTF-16"), "{refused:?}");
+            assert!(!refused.stderr.contains("--raw"), "{refused:?}");
+        }
+    }
+    let latin1 = resolve(b"\"re\xe7u 7\"");
+    assert!(latin1.code == Some(125) && latin1.stderr.contains("save it as UTF-8"), "{latin1:?}");
+    assert_eq!(resolve(text.as_bytes()).code, Some(0));
+    assert_eq!(pay(&server, "order").expect("the receipt"), "reçu 7");
+}
+
 #[test]
 fn only_unknown_outcomes_are_resolved_or_forgotten_as_unknown() {
     let (server, cli) = server();
