@@ -64,7 +64,7 @@ fn execute(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         #[cfg(target_os = "linux")]
         Command::Watchdog(watchdog) => return run::watch(watchdog),
         #[cfg(target_os = "linux")]
-        Command::Launch(launch) => return Ok(run::launch(launch)),
+        Command::Launch(launch) => return run::launch(launch),
         #[cfg(target_os = "linux")]
         Command::Witness => run::witness()?,
         #[cfg(not(target_os = "linux"))]

@@ -370,17 +370,9 @@ pub(crate) struct BenchArguments {
 /// The arguments of the watchdog, which `run` starts.
 #[derive(Args, Debug)]
 pub(crate) struct WatchdogArguments {
-    /// The file with the instructions of `run`.
+    /// The process group of the command, unless the watchdog is in it already.
     #[arg(long)]
-    pub(crate) control: PathBuf,
-
-    /// The file for the outcome.
-    #[arg(long)]
-    pub(crate) report: PathBuf,
-
-    /// The process group of the command.
-    #[arg(long)]
-    pub(crate) group: i32,
+    pub(crate) group: Option<i32>,
 
     /// The time between SIGTERM and SIGKILL in milliseconds.
     #[arg(long)]

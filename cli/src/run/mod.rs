@@ -5,6 +5,7 @@
 
 mod acquire;
 mod deadlines;
+mod descriptors;
 mod launcher;
 mod processes;
 mod protocol;
@@ -37,7 +38,7 @@ use acquire::{acquire, connect, report_busy};
 pub(crate) use launcher::launch;
 use protocol::Outcome;
 use signals::Signals;
-use supervisor::{End, Supervisor};
+use supervisor::{End, supervise};
 use turn::Work;
 pub(crate) use watchdog::watch;
 pub(crate) use witness::witness;
@@ -79,6 +80,7 @@ pub(crate) async fn run(
     target: &TargetArguments,
     json: bool,
 ) -> anyhow::Result<ExitCode> {
+    processes::check_proc()?;
     let mut signals = Signals::listen()?;
     if getpid().is_init() {
         tokio::spawn(processes::reap_orphans(signal(SignalKind::child())?));
@@ -91,7 +93,7 @@ pub(crate) async fn run(
     }
     let began = Instant::now();
     let record = tokio::select! {
-        signal = signals.next() => Record::interrupted(arguments, signal, began.elapsed()),
+        signal = signals.interruption() => Record::interrupted(arguments, signal, began.elapsed()),
         client = connect(target, arguments.wait) => {
             let client = client?;
             let record = run_locked(arguments, &client, began, &mut signals).await;
@@ -132,7 +134,7 @@ async fn run_locked(
     };
     let acquired = tokio::select! {
         acquired = acquiring => acquired,
-        signal = signals.next() => return Ok(Record::interrupted(arguments, signal, began.elapsed())),
+        signal = signals.interruption() => return Ok(Record::interrupted(arguments, signal, began.elapsed())),
     };
     let waited = began.elapsed();
     let turn = match acquired {
@@ -163,17 +165,11 @@ async fn run_locked(
     };
     let granted = Instant::now();
     let lease = turn.guard().lease().clone();
-    let end = match Supervisor::start(&lease, arguments) {
-        Ok(supervisor) => supervisor.wait(signals).await?,
-        Err(error) => {
-            turn.finish(Work::NotDone).await;
-            return Err(error);
-        }
-    };
+    let command = supervise(&lease, arguments, signals).await;
     let (fence, held_ms) = (turn.guard().fence(), Some(millis(granted.elapsed())));
-    let work = Work::after(&end, arguments, signals);
+    let work = Work::after(&command, arguments, signals);
     turn.finish(work).await;
-    let record = match end {
+    let record = match command.end? {
         End::Exited(outcome) => {
             report_exit(&outcome, signals);
             if arguments.once {
@@ -184,7 +180,8 @@ async fn run_locked(
         }
         End::Lost(loss) => {
             let key = shown(arguments.key.as_encoded_bytes());
-            report(&format!("the command was ended, because lock \"{key}\" was lost: {loss}"));
+            let fate = if command.may_have_started { "ended" } else { "not started" };
+            report(&format!("the command was {fate}, because lock \"{key}\" was lost: {loss}"));
             let reason = Some(loss.to_string());
             Record { reason, ..Record::new(arguments, "lost", exit_code::LOST, waited) }
         }

@@ -2,8 +2,13 @@
 
 use std::{collections::HashMap, fs};
 
-use rustix::process::{
-    Pid, PidfdFlags, Signal, WaitOptions, getpid, kill_process, pidfd_open, pidfd_send_signal, wait,
+use anyhow::ensure;
+use rustix::{
+    io::Errno,
+    process::{
+        Pid, PidfdFlags, Signal, WaitOptions, getpid, kill_process, pidfd_open, pidfd_send_signal,
+        wait,
+    },
 };
 
 use crate::output::shown;
@@ -13,6 +18,48 @@ use crate::output::shown;
 struct Process {
     id: Pid,
     parent: Pid,
+    /// The time of its start in clock ticks, which tells it from a later process with the same ID.
+    started: u64,
+}
+
+impl Process {
+    fn read(id: Pid) -> Option<Self> {
+        let fields = status_fields(id)?;
+        Some(Self { id, parent: parse_id(fields.get(1)?)?, started: fields.get(19)?.parse().ok()? })
+    }
+}
+
+/// Returns the process group of a process; `None` if its leader is outside of this PID namespace, as after `nsenter`.
+///
+/// The number of such a group is 0, which rustix' `getpgid` and `getpgrp` must never return.
+pub(super) fn group_of(id: Pid) -> Option<Pid> {
+    parse_id(status_fields(id)?.get(2)?)
+}
+
+/// Returns the fields of proc_pid_stat(5) that follow the name: the state, the parent, the group, and so on.
+fn status_fields(id: Pid) -> Option<Vec<String>> {
+    let text = fs::read(format!("/proc/{}/stat", id.as_raw_nonzero())).ok()?;
+    let text = String::from_utf8_lossy(&text);
+    // The name in parentheses may contain anything.
+    Some(text.rsplit_once(')')?.1.split_whitespace().map(str::to_owned).collect())
+}
+
+/// Checks that `/proc` has what `run` needs: the processes by the IDs that they have here, and this program.
+pub(super) fn check_proc() -> anyhow::Result<()> {
+    // The IDs of another PID namespace would send the signals to the wrong processes.
+    let own = fs::read_link("/proc/self").ok().and_then(|id| parse_id(id.to_str()?));
+    ensure!(
+        own == Some(getpid()),
+        "cannot supervise a command: /proc is missing, or belongs to another PID namespace; \
+         mount it, as `unshare --mount-proc` does"
+    );
+    let program = fs::read_link("/proc/self/exe").unwrap_or_default();
+    let name = program.file_name().unwrap_or_default().to_string_lossy();
+    ensure!(
+        !(name.starts_with("ld") && name.contains(".so")),
+        "cannot start the watchdog: tairlock was started through the dynamic loader; execute it directly"
+    );
+    Ok(())
 }
 
 /// Returns the children of this process. Their IDs are not reused before it has waited for them.
@@ -41,12 +88,23 @@ pub(super) fn terminate_descendants(signaled: &mut HashMap<Pid, String>) {
 
 /// Sends SIGTERM, unless the process has ended and another one has its ID.
 fn terminate(process: Process) {
-    let Ok(handle) = pidfd_open(process.id, PidfdFlags::empty()) else { return };
-    if parent_of(process.id) == Some(process.parent) {
-        // The process may have ended.
-        _ = pidfd_send_signal(&handle, Signal::TERM);
-        // A stopped process handles no signal.
-        _ = pidfd_send_signal(&handle, Signal::CONT);
+    // A handle rules out that the ID is reused between the check and the signal. Linux before 5.3 has none, and a container's
+    // filter may refuse either call. The signal then goes to the ID, which the kernel reuses only after all others.
+    let handle = pidfd_open(process.id, PidfdFlags::empty());
+    // A child keeps its ID until this process waits for it. For the others, an unchanged parent would be the wrong test: a
+    // shell dies of its SIGTERM at once, and its children have a new parent before their turn comes.
+    let is_same = |now: Process| now.started == process.started;
+    if process.parent != getpid() && !Process::read(process.id).is_some_and(is_same) {
+        return;
+    }
+    // A stopped process handles no signal.
+    for signal in [Signal::TERM, Signal::CONT] {
+        let sent =
+            handle.as_ref().map_err(|error| *error).and_then(|it| pidfd_send_signal(it, signal));
+        if sent.is_err_and(|error| error != Errno::SRCH) {
+            // The process may have ended.
+            _ = kill_process(process.id, signal);
+        }
     }
 }
 
@@ -75,16 +133,19 @@ pub(super) async fn reap_orphans(mut child_ended: tokio::signal::unix::Signal) {
 }
 
 fn all() -> Vec<Process> {
-    let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
-    let ids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    let ids = ids.filter_map(Pid::from_raw);
-    ids.filter_map(|id| Some(Process { id, parent: parent_of(id)? })).collect()
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let ids = entries.filter_map(|entry| parse_id(entry.file_name().to_str()?));
+    let mut all: Vec<_> = ids.filter_map(Process::read).collect();
+    // With `hidepid`, as under systemd's `ProtectProc`, the folder lacks a command that has a file capability.
+    let children = fs::read_to_string("/proc/thread-self/children").unwrap_or_default();
+    for id in children.split_whitespace().filter_map(parse_id) {
+        if all.iter().all(|process| process.id != id) {
+            all.push(Process { id, parent: getpid(), started: 0 });
+        }
+    }
+    all
 }
 
-fn parent_of(process: Pid) -> Option<Pid> {
-    let text = fs::read(format!("/proc/{}/stat", process.as_raw_nonzero())).ok()?;
-    let text = String::from_utf8_lossy(&text);
-    // The name in parentheses may contain anything. The state and the parent follow it.
-    let (_, rest) = text.rsplit_once(')')?;
-    Pid::from_raw(rest.split_whitespace().nth(1)?.parse().ok()?)
+fn parse_id(text: &str) -> Option<Pid> {
+    Pid::from_raw(text.parse().ok()?)
 }

@@ -1,6 +1,9 @@
-//! The messages between `run` and its watchdog.
+//! The messages between `run`, its watchdog and the launcher.
 
-use std::str::SplitWhitespace;
+use std::{
+    io::{self, PipeWriter, Write as _},
+    str::SplitWhitespace,
+};
 
 use serde::{Deserialize, Serialize};
 use tairlock_core::time::Timestamp;
@@ -47,7 +50,54 @@ impl Instruction {
     }
 }
 
-/// The message of the watchdog when every process of the command has ended, as JSON.
+/// A message to `run`, as a line of JSON.
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) enum Report {
+    /// The launcher is about to execute the command.
+    Starting,
+    /// The kernel has refused that, for this reason.
+    CannotExecute(String),
+    /// The watchdog has seen every process of the command end.
+    Ended(Outcome),
+}
+
+impl Report {
+    /// Writes the message to the pipe that `run` reads.
+    pub(super) fn send(&self, mut pipe: &PipeWriter) -> io::Result<()> {
+        pipe.write_all((serde_json::to_string(self)? + "\n").as_bytes())
+    }
+}
+
+/// All that was reported to `run`.
+#[derive(Debug, Default)]
+pub(super) struct Reports {
+    /// `false` only if it is certain that the command was never executed.
+    pub(super) may_have_started: bool,
+    /// The reason why the kernel has not executed it.
+    pub(super) refusal: Option<String>,
+    /// `None` if the watchdog has failed.
+    pub(super) outcome: Option<Outcome>,
+}
+
+impl Reports {
+    /// Parses the whole content of the pipe, after its last writer has closed it.
+    pub(super) fn parse(text: &str) -> Self {
+        let mut reports = Self::default();
+        for line in text.lines() {
+            match serde_json::from_str(line) {
+                Ok(Report::Starting) | Err(_) => reports.may_have_started = true,
+                Ok(Report::CannotExecute(reason)) => {
+                    reports.may_have_started = false;
+                    reports.refusal = Some(reason);
+                }
+                Ok(Report::Ended(outcome)) => reports.outcome = Some(outcome),
+            }
+        }
+        reports
+    }
+}
+
+/// The end of the command and of all its processes.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub(super) struct Outcome {
     /// The command's exit code, as a shell would report it.
@@ -81,5 +131,17 @@ mod tests {
             assert_eq!(Instruction::parse(&message.encode()), Some(message));
         }
         assert_eq!(Instruction::parse("renew 1 2"), None);
+    }
+
+    #[test]
+    fn only_silence_or_a_refusal_proves_that_the_command_never_started() {
+        for (text, may_have_started) in [
+            ("", false),
+            ("\"Starting\"\n{\"CannotExecute\":\"not found\"}\n", false),
+            ("\"Starting\"\n", true),
+            ("\"Star", true),
+        ] {
+            assert_eq!(Reports::parse(text).may_have_started, may_have_started, "{text}");
+        }
     }
 }

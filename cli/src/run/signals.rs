@@ -10,15 +10,16 @@ use std::{
     thread,
 };
 
+use rustix::process::getpid;
 use signal_hook::{
-    consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2},
+    consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGUSR1, SIGUSR2, SIGWINCH},
     flag, iterator,
     low_level::pipe,
 };
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-/// The signals that are passed on.
-const FORWARDED: [i32; 6] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2];
+/// The signals that are passed on. SIGWINCH is the stop signal of Apache's images, and SIGTSTP quiets job workers.
+const FORWARDED: [i32; 8] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH, SIGTSTP];
 
 /// Returns whether `signal` asks a process to end.
 pub(super) const fn is_termination(signal: i32) -> bool {
@@ -34,8 +35,11 @@ pub(super) struct Signals {
 impl Signals {
     /// Handles the signals that are passed on.
     pub(super) fn listen() -> io::Result<Self> {
-        let mut signals = iterator::Signals::new(forwarded())?;
-        let received = Flags::register()?;
+        let mut handled = forwarded();
+        // Ctrl-Z must stop `run` too, or its shell would wait for ever. The kernel never stops process 1 for that signal.
+        handled.retain(|&signal| signal != SIGTSTP || getpid().is_init());
+        let mut signals = iterator::Signals::new(&handled)?;
+        let received = Flags::of(handled)?;
         let (sender, receiver) = unbounded_channel();
         thread::Builder::new().name("signals".to_owned()).spawn(move || {
             // The receiver is gone when `run` is about to end.
@@ -49,6 +53,16 @@ impl Signals {
         match self.receiver.recv().await {
             Some(signal) => signal,
             None => std::future::pending().await,
+        }
+    }
+
+    /// Waits for a signal that ends a wait. A terminal sends the others when it is resized, and for Ctrl-Z.
+    pub(super) async fn interruption(&mut self) -> i32 {
+        loop {
+            let signal = self.next().await;
+            if !matches!(signal, SIGWINCH | SIGTSTP) {
+                return signal;
+            }
         }
     }
 
@@ -71,11 +85,15 @@ pub(super) struct Flags(Vec<(i32, Arc<AtomicBool>)>);
 impl Flags {
     /// Registers the handlers, for the life of the process.
     pub(super) fn register() -> io::Result<Self> {
+        Self::of(forwarded())
+    }
+
+    fn of(signals: Vec<i32>) -> io::Result<Self> {
         let register = |signal| {
             let flag = Arc::new(AtomicBool::new(false));
             flag::register(signal, Arc::clone(&flag)).map(|_| (signal, flag))
         };
-        forwarded().into_iter().map(register).collect::<io::Result<_>>().map(Self)
+        signals.into_iter().map(register).collect::<io::Result<_>>().map(Self)
     }
 
     /// Returns the signals that have arrived since the last call.

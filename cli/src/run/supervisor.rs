@@ -1,18 +1,15 @@
 //! The supervisor: starts the watchdog, tells it about each renewal, and ends the command if the watchdog fails.
 
 use std::{
-    ffi::OsString,
     fmt,
-    io::{self, PipeReader, PipeWriter, Read as _, Write as _},
-    os::fd::AsRawFd,
-    process,
+    io::{self, PipeReader, Write as _},
+    os::{fd::AsFd as _, unix::net::UnixStream},
     time::Duration,
 };
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow};
 use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, getpgrp, getpid, kill_process, set_child_subreaper, setsid,
-    waitid,
+    Pid, Signal, WaitId, WaitIdOptions, getpid, kill_process, set_child_subreaper, waitid,
 };
 use tairlock::{Lease, LossReason};
 use tairlock_core::time::{self, Timestamp};
@@ -23,14 +20,36 @@ use tokio::{
 
 use super::{
     deadlines::Deadlines,
-    processes::{children, kill_descendants},
-    protocol::{Instruction, Outcome},
+    descriptors::Descriptors,
+    processes::{children, group_of, kill_descendants},
+    protocol::{Instruction, Outcome, Reports},
     signals::Signals,
 };
 use crate::{
     arguments::{RunArguments, VARIABLES},
-    output::{duration, millis},
+    output::{duration, millis, report, shown},
 };
+
+/// What became of a command. None of its processes is left.
+#[derive(Debug)]
+pub(super) struct Supervised {
+    /// The error is a failure of tairlock itself.
+    pub(super) end: anyhow::Result<End>,
+    /// `false` only if it is certain that the command was never executed.
+    pub(super) may_have_started: bool,
+}
+
+/// Runs the command under `lease`, and returns when every process of it has ended.
+pub(super) async fn supervise(
+    lease: &Lease,
+    arguments: &RunArguments,
+    signals: &mut Signals,
+) -> Supervised {
+    match Supervisor::start(lease, arguments) {
+        Ok(supervisor) => supervisor.wait(signals).await,
+        Err(error) => Supervised { end: Err(error), may_have_started: false },
+    }
+}
 
 /// The end of a command.
 #[derive(Debug)]
@@ -67,17 +86,13 @@ impl fmt::Display for Loss {
 }
 
 /// A command under a lease.
-pub(super) struct Supervisor<'a> {
+struct Supervisor<'a> {
     lease: &'a Lease,
     arguments: &'a RunArguments,
     watchdog: Child,
     watchdog_id: Pid,
-    control: PipeWriter,
-    report: PipeReader,
-    /// The end of the pipe that the watchdog opens again; `None` once the watchdog has ended.
-    report_writer: Option<PipeWriter>,
-    /// The other end of `control`, likewise.
-    _control_reader: PipeReader,
+    control: UnixStream,
+    reports: PipeReader,
     deadlines: Deadlines,
     /// The reason of the loss, and when the watchdog has failed to end the command after it.
     lost: Option<(LossReason, Timestamp)>,
@@ -97,32 +112,27 @@ pub(super) struct Supervisor<'a> {
 const SLACK: Duration = Duration::from_secs(1);
 
 impl<'a> Supervisor<'a> {
-    /// Starts the command.
-    pub(super) fn start(lease: &'a Lease, arguments: &'a RunArguments) -> anyhow::Result<Self> {
+    /// Starts the watchdog. After an error, none runs.
+    fn start(lease: &'a Lease, arguments: &'a RunArguments) -> anyhow::Result<Self> {
         let inherited = children();
-        if getpid().is_init() {
-            // The first process of a PID namespace may belong to a group outside of it, which has no number here.
-            _ = setsid();
-        }
         // Processes that outlive the watchdog become children of this one.
         set_child_subreaper(Some(getpid())).context("cannot adopt processes")?;
-        let (control_reader, mut control) = io::pipe()?;
-        let (report, report_writer) = io::pipe()?;
+        let mut command = Command::new("/proc/self/exe");
+        let (reports, report) = io::pipe()?;
+        let input = io::stdin().as_fd().try_clone_to_owned()?;
+        let mut control = Descriptors { input, report }.send(command.as_std_mut())?;
         let deadlines = Deadlines::new(lease, arguments.ttl(), arguments.kill_after);
         control.write_all(Instruction::Renew(deadlines).encode().as_bytes())?;
 
-        let mut command = Command::new("/proc/self/exe");
         // `pkill --full tairlock` must not find it.
         command.arg0("lease-watchdog").arg("watchdog");
-        command
-            .arg("--control")
-            .arg(path(&control_reader))
-            .arg("--report")
-            .arg(path(&report_writer));
-        command.arg("--group").arg(getpgrp().as_raw_nonzero().to_string());
+        // A signal to the group must not end the watchdog before it handles signals. It could not return to a group without a number.
+        if let Some(group) = group_of(getpid()) {
+            command.process_group(0).arg("--group").arg(group.as_raw_nonzero().to_string());
+        }
         command.arg("--kill-after").arg(millis(arguments.kill_after).to_string());
         command.arg("--linger").arg(millis(arguments.linger).to_string());
-        command.arg("--").args(arguments.command()).process_group(0);
+        command.arg("--").args(arguments.command());
         if !arguments.keep_env {
             VARIABLES.iter().for_each(|name| _ = command.env_remove(name));
         }
@@ -135,11 +145,9 @@ impl<'a> Supervisor<'a> {
             lease,
             arguments,
             watchdog,
-            watchdog_id: id.context("the watchdog has no process ID")?,
+            watchdog_id: id.expect("a child has its ID until it is awaited"),
             control,
-            report,
-            report_writer: Some(report_writer),
-            _control_reader: control_reader,
+            reports,
             deadlines,
             lost: None,
             awake_at: time::now(),
@@ -151,7 +159,7 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Returns when every process of the command has ended.
-    pub(super) async fn wait(mut self, signals: &mut Signals) -> anyhow::Result<End> {
+    async fn wait(mut self, signals: &mut Signals) -> Supervised {
         let period =
             (self.arguments.ttl() / 20).clamp(Duration::from_millis(5), Duration::from_secs(1));
         let mut ticks = interval(period);
@@ -219,22 +227,33 @@ impl<'a> Supervisor<'a> {
         _ = self.control.write_all(instruction.encode().as_bytes());
     }
 
-    fn conclude(mut self) -> anyhow::Result<End> {
-        self.report_writer = None;
-        let mut report = String::new();
-        self.report.read_to_string(&mut report)?;
-        let outcome = serde_json::from_str::<Outcome>(&report).ok();
+    fn conclude(mut self) -> Supervised {
+        // The pipe ends once the launcher has become the command or has died, so the command cannot start after this read.
+        let Reports { may_have_started, refusal, outcome } = match io::read_to_string(&self.reports)
+        {
+            Ok(text) => Reports::parse(&text),
+            Err(_) => Reports { may_have_started: true, ..Reports::default() },
+        };
+        if let (Some(reason), Some(program)) = (refusal, self.arguments.command().first()) {
+            report(&format!("cannot run {}: {reason}", shown(program.as_encoded_bytes())));
+        }
         self.is_ended = outcome.is_some();
         self.notice_stop();
-        match (self.lost, outcome) {
+        let end = match (self.lost, outcome) {
             // The key may be gone by now, but the command was ended before.
             (Some((LossReason::Unreachable | LossReason::Expired, _)), _)
             | (_, Some(Outcome { is_overdue: true, .. })) => Ok(End::Lost(self.overdue())),
             (Some((reason, _)), _) => Ok(End::Lost(Loss::Lease(reason))),
             (None, Some(outcome)) => Ok(End::Exited(outcome)),
             (None, None) if self.is_overdue => Ok(End::Lost(self.overdue())),
-            (None, None) => anyhow::bail!("the watchdog has failed, and the command was killed"),
-        }
+            (None, None) if may_have_started => {
+                Err(anyhow!("the watchdog has failed, and the command was killed"))
+            }
+            (None, None) => {
+                Err(anyhow!("the watchdog has failed, and the command was not started"))
+            }
+        };
+        Supervised { end, may_have_started }
     }
 }
 
@@ -246,9 +265,4 @@ impl Drop for Supervisor<'_> {
             kill_descendants(&self.inherited);
         }
     }
-}
-
-/// Returns the path by which another process opens the same pipe.
-fn path(pipe: &impl AsRawFd) -> OsString {
-    format!("/proc/{}/fd/{}", process::id(), pipe.as_raw_fd()).into()
 }

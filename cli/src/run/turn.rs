@@ -5,7 +5,10 @@ use tairlock::{
     Client, Codec, Error, Expiry, Lock, LockGuard, Once,
 };
 
-use super::{signals::Signals, supervisor::End};
+use super::{
+    signals::Signals,
+    supervisor::{End, Supervised},
+};
 use crate::{
     arguments::RunArguments,
     exit_code,
@@ -32,8 +35,11 @@ pub(super) enum Work {
 }
 
 impl Work {
-    pub(super) fn after(end: &End, arguments: &RunArguments, signals: &Signals) -> Self {
-        let End::Exited(outcome) = end else { return Self::Unknown };
+    pub(super) fn after(command: &Supervised, arguments: &RunArguments, signals: &Signals) -> Self {
+        if !command.may_have_started {
+            return Self::NotDone;
+        }
+        let Ok(End::Exited(outcome)) = &command.end else { return Self::Unknown };
         match outcome.code {
             0 if outcome.ended.is_empty() => Self::Done,
             // The script has succeeded in starting `upload &`, and the watchdog has then killed the upload.
@@ -109,7 +115,7 @@ pub(super) async fn report_record(arguments: &RunArguments, client: &Client, wor
 pub(super) async fn await_record(arguments: &RunArguments, client: &Client, signals: &mut Signals) {
     tokio::select! {
         _ = client.shutdown(arguments.record_wait) => {}
-        _ = signals.next() => {}
+        _ = signals.interruption() => {}
     }
 }
 

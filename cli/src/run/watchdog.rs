@@ -5,9 +5,12 @@
 
 use std::{
     collections::HashMap,
-    fs::{self, File, OpenOptions},
-    io::{self, Read as _, Write as _},
-    os::unix::{net::UnixStream, process::CommandExt as _},
+    fs::{self, File},
+    io::{self, Read as _},
+    os::{
+        fd::AsFd as _,
+        unix::{net::UnixStream, process::CommandExt as _},
+    },
     process::{Command, ExitCode},
     time::Duration,
 };
@@ -25,8 +28,9 @@ use tairlock_core::time::{self, Timestamp};
 
 use super::{
     deadlines::Deadlines,
-    processes::{kill_children, terminate_descendants},
-    protocol::{Instruction, Outcome},
+    descriptors::Descriptors,
+    processes::{group_of, kill_children, terminate_descendants},
+    protocol::{Instruction, Outcome, Report},
     signals::{Flags, child_ended, is_termination},
     witness::Witness,
 };
@@ -55,19 +59,19 @@ pub(crate) fn watch(arguments: &WatchdogArguments) -> anyhow::Result<ExitCode> {
     set_child_subreaper(Some(getpid())).context("cannot adopt processes")?;
     // `run` continues a watchdog that was stopped. After its death, the kernel has to.
     set_parent_process_death_signal(Some(Signal::CONT)).context("cannot watch `run`")?;
-    let control = File::open(&arguments.control).context("`run` has ended")?;
-    let mut report = OpenOptions::new().write(true).open(&arguments.report)?;
+    let descriptors = Descriptors::receive().context("cannot start the command")?;
+    let control = File::from(io::stdin().as_fd().try_clone_to_owned()?);
     let mut instructions = Instructions { control: Some(control), partial: String::new() };
     let mut received = instructions.read()?.into_iter();
     let Some(Instruction::Renew(deadlines)) = received.next() else {
         anyhow::bail!("`run` has ended");
     };
-    let (command, witness) = launch(arguments).context("cannot start the command")?;
+    let (command, witness) = launch(arguments, &descriptors).context("cannot start the command")?;
     // The witness saw these, but the command did not exist yet.
     let early = flags.take();
     let mut watchdog = Watchdog {
         command,
-        group: Pid::from_raw(arguments.group),
+        group: arguments.group.and_then(Pid::from_raw),
         witness,
         outcome: None,
         exited_at: Timestamp::NEVER,
@@ -86,7 +90,9 @@ pub(crate) fn watch(arguments: &WatchdogArguments) -> anyhow::Result<ExitCode> {
     early.into_iter().for_each(|signal| watchdog.deliver(signal));
     // A signal may arrive together with the first deadlines.
     received.for_each(|instruction| watchdog.follow(instruction));
-    report.write_all(&serde_json::to_vec(&watchdog.run()?)?)?;
+    let outcome = watchdog.run()?;
+    // If `run` was killed, nobody is left to tell.
+    _ = Report::Ended(outcome).send(&descriptors.report);
     Ok(ExitCode::SUCCESS)
 }
 
@@ -94,22 +100,26 @@ pub(crate) fn watch(arguments: &WatchdogArguments) -> anyhow::Result<ExitCode> {
 ///
 /// With its parent in another group of that session, the command's end could orphan its group. The kernel then sends
 /// SIGHUP to the whole group if a member is stopped (POSIX, `_exit`).
-fn launch(arguments: &WatchdogArguments) -> anyhow::Result<(Pid, Witness)> {
+fn launch(
+    arguments: &WatchdogArguments,
+    descriptors: &Descriptors,
+) -> anyhow::Result<(Pid, Witness)> {
     let own = getpid().as_raw_nonzero().to_string();
-    setpgid(None, Pid::from_raw(arguments.group))?;
+    if let Some(group) = arguments.group {
+        setpgid(None, Pid::from_raw(group))?;
+    }
     let witness = Witness::start()?;
-    let child = Command::new("/proc/self/exe")
-        .arg0("tairlock")
-        .args(["launch", "--parent", &own, "--"])
-        .args(&arguments.command)
-        .spawn()?;
+    let mut launcher = Command::new("/proc/self/exe");
+    launcher.arg0("tairlock").args(["launch", "--parent", &own, "--"]).args(&arguments.command);
+    descriptors.send(&mut launcher)?;
+    let child = launcher.spawn()?;
     setsid()?;
     Ok((Pid::from_child(&child), witness))
 }
 
 struct Watchdog {
     command: Pid,
-    /// The process group of `run`, in which the command began.
+    /// The process group of `run`, in which the command began; `None` if it has no number in this PID namespace.
     group: Option<Pid>,
     witness: Witness,
     /// The end of the command itself, once it has ended.
@@ -241,10 +251,18 @@ impl Watchdog {
             }
             // A command that has left the group, as `timeout` does, gets none of its signals.
             Instruction::Forward(signal) => {
-                if getpgid(Some(self.command)).ok() != self.group || !self.witness.ask(signal) {
+                if !self.is_command_in_group() || !self.witness.ask(signal) {
                     self.deliver(signal);
                 }
             }
+        }
+    }
+
+    fn is_command_in_group(&self) -> bool {
+        match self.group {
+            // Unlike `/proc`, this call also sees a hidden process.
+            Some(group) => getpgid(Some(self.command)) == Ok(group),
+            None => group_of(self.command).is_none(),
         }
     }
 
@@ -262,7 +280,7 @@ impl Watchdog {
 
 /// The instructions of `run`.
 struct Instructions {
-    /// The pipe; `None` once `run` has ended.
+    /// The socket; `None` once `run` has ended.
     control: Option<File>,
     /// The beginning of a line whose end was not read yet.
     partial: String,

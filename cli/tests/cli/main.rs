@@ -4,6 +4,7 @@
 
 mod addresses;
 mod commands;
+mod containers;
 mod disruption;
 mod documented;
 mod fixtures;

@@ -1,0 +1,164 @@
+//! `tairlock run` where a container or a hardened service restricts it: filtered system calls, process 1, an odd `/proc`.
+
+use std::{env::consts::ARCH, process::Command, thread};
+
+use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
+
+use crate::fixtures::{Cli, Output, TAIRLOCK, server};
+
+/// The end of a script that waits for a signal. The shell's message about its `sleep` is of no interest.
+const IDLE: &str = "while :; do sleep 0.05; done 2> /dev/null";
+
+/// Runs the program under a filter that answers one system call with `errno`.
+fn output_without(cli: &Cli, call: i64, errno: i32, arguments: &[&str]) -> Output {
+    let refuse = SeccompAction::Errno(errno.cast_unsigned());
+    let arch = ARCH.try_into().expect("an architecture with filters");
+    let filter = SeccompFilter::new([(call, vec![])].into(), SeccompAction::Allow, refuse, arch);
+    let filter = BpfProgram::try_from(filter.expect("a filter")).expect("its program");
+    // A filter stays with its thread, and passes to the processes that it starts.
+    let run = || {
+        seccompiler::apply_filter(&filter).expect("seccomp");
+        cli.output(arguments)
+    };
+    thread::scope(|scope| scope.spawn(run).join().expect("no panic"))
+}
+
+/// Runs a script in new namespaces, with the program as `$0`.
+fn output_in(cli: &Cli, namespaces: &str, script: &str) -> Output {
+    let mut command = Command::new("env");
+    command.args(["--default-signal", "TAIRLOCK_TIMEOUT=30s", "timeout", "-s", "KILL", "60"]);
+    command.arg("unshare").args(namespaces.split(' ')).args(["sh", "-c", script, TAIRLOCK]);
+    cli.output_of(&mut command)
+}
+
+#[track_caller]
+fn assert_next_call_runs(cli: &Cli) {
+    let next = cli.output(&["run", "job", "--once", "echo", "ran"]);
+    assert_eq!((next.code, &*next.stdout), (Some(0), "ran\n"), "{next:?}");
+    assert_eq!(cli.output(&["forget", "job"]).code, Some(0));
+}
+
+/// The command worked on without its lock, and was then killed without its cleanup.
+#[test]
+fn lost_lock_sends_sigterm_without_pidfd() {
+    let (_server, cli) = server();
+    let lose = format!("'{TAIRLOCK}' release -fy job > /dev/null");
+    let script = format!("trap 'echo cleaned up; exit' TERM; {lose} & {IDLE}");
+    let run = ["run", "job", "--keep-env", "--kill-after", "20s", "-c", &script];
+    for call in [libc::SYS_pidfd_open, libc::SYS_pidfd_send_signal] {
+        for errno in [libc::ENOSYS, libc::EPERM] {
+            let ended = output_without(&cli, call, errno, &run);
+            assert_eq!((ended.code, &*ended.stdout), (Some(123), "cleaned up\n"), "{ended:?}");
+        }
+    }
+}
+
+/// The shell died of its signal first. Its workers then had another parent, and were taken for other processes.
+#[test]
+fn lost_lock_sends_sigterm_to_the_workers_of_a_shell() {
+    const WORKERS: usize = 30;
+    let (server, cli) = server();
+    let worker = "trap 'echo cleaned up; exit' TERM; sleep 600 & echo ready; wait";
+    let script = format!("for _ in $(seq {WORKERS}); do ({worker}) & done; wait");
+    let mut run = cli.start(&["run", "job", "--kill-after", "20s", "-c", &script]);
+    (0..WORKERS).for_each(|_| assert_eq!(run.line(), "ready"));
+    redis::cmd("DEL").arg("job").exec(&mut server.cli()).expect("DEL");
+    let lines: Vec<_> = std::iter::from_fn(|| run.next_line()).collect();
+    assert_eq!(lines, ["cleaned up"; WORKERS]);
+    assert_eq!(run.exit_code(), Some(123));
+}
+
+/// The container was killed after its grace period, and the lock stayed for its TTL.
+#[test]
+fn stop_signals_of_images_reach_the_command() {
+    let (_server, cli) = server();
+    let container = "--map-root-user --pid --kill-child --mount-proc";
+    // Without `exec`, process 1 is a shell, which stands for the one of `docker run --init`.
+    for (signal, exec, run) in [("WINCH", "exec", 1), ("TSTP", "exec", 1), ("WINCH", "", 2)] {
+        let job = format!("trap 'exit 5' {signal}; kill -{signal} {run}; {IDLE}");
+        let ended =
+            output_in(&cli, container, &format!("{exec} \"$0\" run job -c \"{job}\"; exit"));
+        assert_eq!(ended.code, Some(5), "{signal} to process {run}: {ended:?}");
+    }
+}
+
+/// `run` panicked, and left an unknown outcome. `nsenter` and sandboxes keep the process group of their caller too.
+#[test]
+fn process_group_outside_of_the_namespace_is_kept() {
+    let (_server, cli) = server();
+    let script = r#""$0" run job --once -- cut -d ' ' -f 5 /proc/self/stat; exit"#;
+    let ended = output_in(&cli, "--map-root-user --pid --kill-child --mount-proc", script);
+    assert_eq!((ended.code, &*ended.stdout, &*ended.stderr), (Some(0), "0\n", ""));
+}
+
+#[test]
+fn resized_terminal_ends_no_wait() {
+    let (_server, cli) = server();
+    let holder = cli.hold(&["job"]);
+    let waiter = cli.queue(&["job"]);
+    let resize = Command::new("kill").args(["-WINCH", &waiter.id().to_string()]).status();
+    assert!(resize.expect("kill").success());
+    holder.terminate();
+    assert_eq!(waiter.line(), "ready");
+}
+
+/// The kernel hides `/proc/PID/fd` of such a program, as it does for one with a file capability.
+#[test]
+fn unreadable_program_runs_its_command_with_its_input() {
+    let (_server, cli) = server();
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+    let copy = folder.path().join("tairlock");
+    let script = format!(
+        "install -m 111 \"$0\" '{0}' && echo input | '{0}' run --once job cat",
+        copy.display()
+    );
+    // Root could read it anyway.
+    let ended = output_in(&cli, "--map-user=1000 --map-group=1000", &script);
+    assert_eq!((ended.code, &*ended.stdout, &*ended.stderr), (Some(0), "input\n", ""));
+}
+
+#[test]
+fn command_inherits_only_the_descriptors_of_its_caller() {
+    let (_server, cli) = server();
+    let list = |wrapper: &str| {
+        let script = format!("{wrapper} ls /proc/self/fd 7< /dev/null");
+        cli.output_of(Command::new("sh").args(["-c", &script, TAIRLOCK])).stdout
+    };
+    assert!(list("").contains("7\n"));
+    assert_eq!(list("\"$0\" --timeout 30 run job --"), list(""));
+}
+
+/// The next call exited with 122 in each of these cases.
+#[test]
+fn command_that_never_started_leaves_no_unknown_outcome() {
+    let (_server, cli) = server();
+    for (program, code) in [("/no/such/program", 127), ("/etc/passwd", 126)] {
+        let ended = cli.output(&["run", "job", "--once", "--unknown-codes", "126,127", program]);
+        assert!(ended.code == Some(code) && ended.stderr.contains("cannot run"), "{ended:?}");
+        assert_next_call_runs(&cli);
+    }
+    // The watchdog needs the first call, and the start of the watchdog the second one.
+    for call in [libc::SYS_recvmsg, libc::SYS_setpgid] {
+        let ended = output_without(&cli, call, libc::EPERM, &["run", "job", "--once", "echo"]);
+        assert_eq!((ended.code, &*ended.stdout), (Some(125), ""), "{ended:?}");
+        assert_next_call_runs(&cli);
+    }
+    let run = "\"$0\" run job --once echo";
+    for (namespaces, before, cause) in [
+        ("--map-root-user", r#"$(ldd "$0" | grep -o '/[^ ]*/ld[^ ]*')"#, "dynamic loader"),
+        ("--map-root-user --mount", "mount -t tmpfs none /proc &&", "/proc is missing"),
+        ("--map-root-user --pid --kill-child", "", "another PID namespace"),
+    ] {
+        let ended = output_in(&cli, namespaces, &format!("{before} {run}"));
+        assert!(ended.code == Some(125) && ended.stderr.contains(cause), "{ended:?}");
+        assert_next_call_runs(&cli);
+    }
+}
+
+#[test]
+fn command_that_dies_with_its_watchdog_leaves_an_unknown_outcome() {
+    let (_server, cli) = server();
+    let ended = cli.output(&["run", "job", "--once", "-c", "kill -KILL $PPID; exec sleep 600"]);
+    assert!(ended.code == Some(125) && ended.stderr.contains("was killed"), "{ended:?}");
+    assert_eq!(cli.output(&["run", "job", "--once", "true"]).code, Some(122));
+}
