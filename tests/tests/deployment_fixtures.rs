@@ -7,6 +7,7 @@ use redis::{Connection, RedisResult, cmd};
 use tairlock_tests::{
     Server,
     deployment::{Cluster, FiveNodes, Replicated, Sentinels},
+    real_time::wait_until,
     server::Builder,
 };
 
@@ -76,6 +77,21 @@ fn sentinels_fail_over_on_request_and_on_kill() -> Result<()> {
         deployment.restart(second)?;
         Ok(())
     })
+}
+
+/// The torture took the earlier failover for its own, and then made the real primary a replica.
+#[test]
+fn failover_behind_another_one_returns_its_own_primary() -> Result<()> {
+    let deployment = Sentinels::start(Server::redis7, 1)?;
+    let mut earlier = cmd("SENTINEL");
+    earlier.arg("FAILOVER").arg(deployment.name());
+    let mut sentinel = deployment.sentinels()[0].cli();
+    wait_until("a failover begins", || earlier.exec(&mut sentinel).is_ok());
+    assert_eq!(deployment.failover()?, 0);
+    deployment.demote_replaced()?;
+    set(&deployment.servers()[0], "k", "v")?;
+    assert!(set(&deployment.servers()[1], "k", "v").is_err());
+    Ok(())
 }
 
 #[test]

@@ -18,7 +18,7 @@ pub use self::{
 };
 use crate::server::{self, Builder, Server};
 
-/// A deployment that could not be started.
+/// A deployment that could not be started or changed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A server did not start.
@@ -28,7 +28,7 @@ pub enum Error {
     #[error("a link between servers: {0}")]
     Io(#[from] io::Error),
     /// A server refused what the others need of it.
-    #[error("setting up: {0}")]
+    #[error("a server refused a command of the fixture: {0}")]
     Refused(#[from] redis::RedisError),
     /// The deployment did not reach the expected state in time.
     #[error("not within {bound:?}: {what}; last seen: {seen}")]

@@ -1,6 +1,8 @@
 //! A primary, its replicas, and three sentinels that watch them.
 
-use redis::{Value, cmd, from_redis_value};
+use std::collections::HashMap;
+
+use redis::{Value, cmd, from_redis_value, pipe};
 
 use super::{
     Error, start_all,
@@ -125,6 +127,28 @@ impl Sentinels {
         })
     }
 
+    /// As [`primary`](Self::primary), once no sentinel is at work on a failover.
+    ///
+    /// The sentinels also fail over by themselves, when a primary was frozen or had no core. They name the old one for a second
+    /// after they have begun.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotReady`], if that takes more than 30 s.
+    pub fn settled_primary(&self) -> Result<usize, Error> {
+        wait_until("no failover is in progress", || {
+            let primary = self.primary().map_err(|error| error.to_string())?;
+            let port = self.servers[primary].port().to_string();
+            for sentinel in &self.sentinels {
+                let state = primary_state(sentinel)?;
+                if state["flags"].contains("failover_in_progress") || state["port"] != port {
+                    return Err(format!("{state:?}"));
+                }
+            }
+            Ok(primary)
+        })
+    }
+
     /// Lets the sentinels replace the primary, which stays up and becomes a replica. Returns when all
     /// of them name the new one, and it takes writes.
     ///
@@ -132,14 +156,31 @@ impl Sentinels {
     ///
     /// [`Error`], if that takes more than 30 s.
     pub fn failover(&self) -> Result<usize, Error> {
-        let old = self.primary()?;
         let mut sentinel = self.sentinels[0].cli();
-        // Refused while a replica is not known to be good, or another failover is on.
-        wait_until("a failover begins", || {
-            let asked = cmd("SENTINEL").arg("FAILOVER").arg(NAME).exec(&mut sentinel);
-            asked.map_err(|error| error.to_string())
+        // The request is refused while a replica is not known to be good, or another failover is in progress. If the old primary
+        // were read before that wait, the result of the other failover would be taken for the result of this one.
+        let mut request = pipe();
+        request.cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(NAME);
+        request.cmd("SENTINEL").arg("FAILOVER").arg(NAME).ignore();
+        let old = wait_until("a failover begins", || {
+            let ((_, port),): ((String, u16),) = request.query(&mut sentinel).map_err(text)?;
+            let old = self.servers.iter().position(|server| server.port() == port);
+            Ok(old.expect("the sentinels know no other servers"))
         })?;
         self.await_other_than(old)
+    }
+
+    /// Makes a primary that was replaced follow the one that the sentinels name now, as they would some ten seconds later.
+    ///
+    /// # Errors
+    ///
+    /// [`Error`], if the sentinels do not settle in 30 s, or a server refuses.
+    pub fn demote_replaced(&self) -> Result<(), Error> {
+        let primary = self.servers[self.settled_primary()?].port();
+        for server in self.servers.iter().filter(|server| server.port() != primary) {
+            cmd("REPLICAOF").arg("127.0.0.1").arg(primary).exec(&mut server.cli())?;
+        }
+        Ok(())
     }
 
     /// Kills the primary, and returns when the sentinels have another one: its number, and that it
@@ -182,11 +223,7 @@ impl Sentinels {
         let replicas = self.servers.len() - 1;
         wait_until("the sentinels know each other and every replica is in sync", || {
             for sentinel in &self.sentinels {
-                let reply =
-                    cmd("SENTINEL").arg("MASTER").arg(NAME).query::<Value>(&mut sentinel.cli());
-                let reply: std::collections::HashMap<String, String> = reply
-                    .and_then(|value| Ok(from_redis_value(value)?))
-                    .map_err(|error| error.to_string())?;
+                let reply = primary_state(sentinel)?;
                 let number = |name: &str| reply.get(name).and_then(|n| n.parse::<usize>().ok());
                 let known = (number("num-slaves"), number("num-other-sentinels"));
                 if known != (Some(replicas), Some(2)) {
@@ -203,6 +240,10 @@ impl Sentinels {
             Ok(())
         })
     }
+}
+
+fn primary_state(sentinel: &Server) -> Result<HashMap<String, String>, String> {
+    cmd("SENTINEL").arg("MASTER").arg(NAME).query(&mut sentinel.cli()).map_err(text)
 }
 
 fn reported_primary(sentinel: &Server) -> Result<u16, String> {

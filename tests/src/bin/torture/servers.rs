@@ -179,22 +179,19 @@ impl Servers {
         self.await_whole()
     }
 
-    /// Has a cluster or the sentinels replace the primary of `key`, which stays up. Returns the numbers of the old and
-    /// the new one. Under sentinels, the old one still accepts writes.
-    pub(crate) fn switch_over(&self, key: &str) -> Result<Option<(usize, usize)>, Error> {
+    /// Has a cluster or the sentinels replace the primary of `key`, which stays up. Under sentinels, it still accepts writes.
+    pub(crate) fn switch_over(&self, key: &str) -> Result<(), Error> {
         match &self.running {
-            Running::Separate { .. } => Ok(None),
-            Running::Cluster(cluster) => cluster.failover(key.as_bytes()).map(Some),
-            Running::Sentinels(sentinels, _) => {
-                Ok(Some((sentinels.primary()?, sentinels.failover()?)))
-            }
+            Running::Separate { .. } => Ok(()),
+            Running::Cluster(cluster) => cluster.failover(key.as_bytes()).map(drop),
+            Running::Sentinels(sentinels, _) => sentinels.failover().map(drop),
         }
     }
 
-    /// Makes server number `old` a replica of number `new`, as the sentinels would some ten seconds later.
-    pub(crate) fn demote(&self, old: usize, new: usize) -> Result<(), Error> {
-        let (servers, mut command) = (self.servers(), cmd("REPLICAOF"));
-        Ok(command.arg("127.0.0.1").arg(servers[new].port()).exec(&mut servers[old].cli())?)
+    /// Ends the writes to a primary that the sentinels have replaced.
+    pub(crate) fn demote_replaced(&self) -> Result<(), Error> {
+        let Running::Sentinels(sentinels, _) = &self.running else { return Ok(()) };
+        sentinels.demote_replaced()
     }
 
     /// Waits until every replica follows its primary, and all servers agree on the primaries.
@@ -219,7 +216,7 @@ impl Servers {
             Running::Separate { .. } => Ok(()),
             Running::Cluster(cluster) => cluster.await_whole(),
             Running::Sentinels(sentinels, _) => {
-                let primary = sentinels.primary()?;
+                let primary = sentinels.settled_primary()?;
                 Ok(await_replica(&mut sentinels.servers()[primary].cli())?)
             }
         }

@@ -108,14 +108,14 @@ impl Nemesis {
         self.servers.await_whole()?;
         let (since, key) = (now(), self.random.pick(SHARED_KEYS));
         self.record("planned failover", format!("of the primary of {key}"));
-        let Some((old, new)) = self.servers.switch_over(key)? else { return Ok(()) };
+        self.servers.switch_over(key)?;
         // A cluster pauses the primary until its replica has everything, so it may lose nothing.
         if self.servers.deployment == Deployment::Sentinels {
             thread::park_timeout(FOLLOW_TIME);
             self.record_data_loss(since, None, true);
             // What a client writes to the old primary from here on is lost too, and nothing excuses that.
             thread::park_timeout(FOLLOW_TIME / 2);
-            self.servers.demote(old, new)?;
+            self.servers.demote_replaced()?;
         }
         // This promotion is accounted for. A further one would be no planned one.
         self.promotions.0 += 1;
