@@ -3,7 +3,7 @@
 use std::env;
 use std::fs::File;
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use thiserror::Error;
 
@@ -52,29 +52,17 @@ impl Binary {
 
     /// The file, if it is there.
     ///
-    /// Rust's tests cannot skip themselves. Outside of CI, `tests/run` gives each test a process and sets `TAIRLOCK_SKIPPED`. A test
-    /// that needs a missing file then adds its name to that list, and ends here. So a loop over servers begins with Redis 7.
+    /// A test that needs a missing file [may end here](skip_if_allowed). So a loop over servers begins with Redis 7.
     ///
     /// # Errors
     ///
     /// [`Missing`], which says how to get it.
     pub fn find(self) -> Result<PathBuf, Missing> {
-        let var =
-            |name: &str| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-        let is_optional = self != Self::Redis7 && var(self.variable()).is_none();
-        match (self.find_in(var), var("TAIRLOCK_SKIPPED")) {
-            (Err(_), Some(list)) if is_optional => self.skip_test(&list),
-            (found, _) => found,
+        let found = self.find_in(variable);
+        if found.is_err() && self != Self::Redis7 && variable(self.variable()).is_none() {
+            skip_if_allowed(self.what());
         }
-    }
-
-    fn skip_test(self, list: &Path) -> ! {
-        let test = env::args().skip(1).find(|word| !word.starts_with('-')).unwrap_or_default();
-        let line = format!("{}: {test}\n", self.what());
-        let list = File::options().create(true).append(true).open(list);
-        list.and_then(|mut list| list.write_all(line.as_bytes()))
-            .expect("the list of skipped tests");
-        crate::process::exit()
+        found
     }
 
     fn find_in(self, var: impl Fn(&str) -> Option<PathBuf>) -> Result<PathBuf, Missing> {
@@ -121,6 +109,29 @@ impl Binary {
         let path = var("PATH")?;
         env::split_paths(&path).map(|dir| dir.join("redis-server")).find(|file| file.is_file())
     }
+}
+
+/// Ends a test that lacks `what`, if `tests/run` has asked for that. Otherwise it returns, and the test must fail.
+///
+/// Rust's tests cannot skip themselves. Without `TAIRLOCK_STRICT`, `tests/run` gives each test a process and sets `TAIRLOCK_SKIPPED`.
+/// The test adds its name to that list.
+///
+/// # Panics
+///
+/// If the list cannot be written.
+pub fn skip_if_allowed(what: &str) {
+    let (Some(list), None) = (variable("TAIRLOCK_SKIPPED"), variable("TAIRLOCK_STRICT")) else {
+        return;
+    };
+    let test = env::args().skip(1).find(|word| !word.starts_with('-')).unwrap_or_default();
+    let list = File::options().create(true).append(true).open(list);
+    list.and_then(|mut list| list.write_all(format!("{what}: {test}\n").as_bytes()))
+        .expect("the list of skipped tests");
+    crate::process::exit()
+}
+
+fn variable(name: &str) -> Option<PathBuf> {
+    env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
 }
 
 fn cache(var: impl Fn(&str) -> Option<PathBuf>) -> PathBuf {

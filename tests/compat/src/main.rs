@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full};
 use redis::{AsyncConnectionConfig, AsyncTypedCommands as _, aio::MultiplexedConnection};
-use tairlock::{Client, Error, Lock, Values, Versioned};
+use tairlock::{Client, Error, Lock, Once, OnceStatus, Values, Versioned};
 use tairlock_tower::{Idempotency, IdempotencyLayer};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 
@@ -23,6 +23,10 @@ async fn main() -> Result<()> {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let [url, verb, key, ref rest @ ..] = arguments[..] else { bail!("too few arguments") };
     let builder = Client::builder().url(url).connect_timeout(LONG).response_timeout(LONG);
+    let builder = match (verb, rest) {
+        ("charge" | "resolve", [label, ..]) => builder.label(*label),
+        _ => builder,
+    };
     let client = builder.build().await?;
     let result = match (verb, rest) {
         ("work", [kind, turns, members]) => {
@@ -45,6 +49,7 @@ async fn main() -> Result<()> {
 
 async fn run(client: &Client, verb: &str, key: &str, rest: &[&str]) -> Result<String> {
     let map = client.versioned::<BTreeMap<String, String>>(key).timeout(LONG);
+    let job = client.once::<String>(key).ttl(LONG);
     Ok(match (verb, rest) {
         ("insert", [name, text]) => {
             let insert = |map: &mut BTreeMap<_, _>| {
@@ -106,8 +111,14 @@ async fn run(client: &Client, verb: &str, key: &str, rest: &[&str]) -> Result<St
             let (from, to) = accounts(client, key).read().await?;
             format!("{} {}", from.context("no payer")?.value, to.context("no payee")?.value)
         }
-        ("once" | "rerun", [result]) => once(client, key, result, verb == "rerun").await?,
-        ("forget", []) => client.once::<String>(key).forget().await?.to_string(),
+        ("once" | "rerun", [result]) => once(job.rerun_unknown(verb == "rerun"), result).await?,
+        ("charge", [_label, amount, result]) => {
+            once(job.name("shop::charge é").fingerprint(amount), result).await?
+        }
+        ("status", []) => status(&job).await?,
+        ("resolve", [_label, result]) => job.resolve(&(*result).to_owned()).await?.to_string(),
+        ("forget-unknown", []) => job.forget_unknown().await?.to_string(),
+        ("forget", []) => job.forget().await?.to_string(),
         ("force", []) => client.force_release(key).await?.is_some().to_string(),
         _ => bail!("unknown verb, or wrong arguments"),
     })
@@ -134,8 +145,7 @@ async fn transfer(client: &Client, key: &str, amount: i64) -> Result<()> {
 }
 
 /// Runs work that fails, crashes or returns `result`, unless the record forbids it.
-async fn once(client: &Client, key: &str, result: &str, reruns: bool) -> Result<String> {
-    let once = client.once(key).ttl(LONG).rerun_unknown(reruns);
+async fn once(once: Once<String>, result: &str) -> Result<String> {
     let work = |_| async move {
         match result {
             "crash" => process::exit(0),
@@ -146,9 +156,23 @@ async fn once(client: &Client, key: &str, result: &str, reruns: bool) -> Result<
     match once.try_run(work).await.map_err(anyhow::Error::downcast::<Error>) {
         Ok(result) => Ok(result.unwrap_or_else(|| "running".to_owned())),
         Err(Ok(Error::OutcomeUnknown { .. })) => Ok("unknown".to_owned()),
+        Err(Ok(Error::FingerprintMismatch { .. })) => Ok("mismatch".to_owned()),
         Err(Ok(error)) => Err(error.into()),
         Err(Err(of_work)) => Ok(of_work.to_string()),
     }
+}
+
+/// Returns the state of a record, and what it says about its run.
+async fn status(once: &Once<String>) -> Result<String> {
+    let (state, run) = match once.status().await? {
+        OnceStatus::Running { run, .. } => ("running".to_owned(), run),
+        OnceStatus::Unknown { run, .. } => ("unknown".to_owned(), run),
+        OnceStatus::Done { run, result, .. } => (format!("done {result}"), run),
+        _ => bail!("no record"),
+    };
+    ensure!(run.began().is_some(), "no time");
+    let parts = [run.name(), run.holder(), run.fingerprint(), run.resolved_by()];
+    Ok(format!("{state} {}", parts.map(|part| part.unwrap_or("-")).join("|")))
 }
 
 fn lock(client: &Client, kind: &str, key: &str) -> Result<Lock> {

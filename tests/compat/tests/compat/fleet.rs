@@ -2,17 +2,16 @@
 
 use std::{
     env, fs,
-    io::{self, Write as _},
     path::{Path, PathBuf},
     process::{Command, Stdio},
     thread,
 };
 
-use tairlock_tests::Server;
+use tairlock_tests::{Server, binaries::skip_if_allowed};
 
 use crate::{raw, redis, tair};
 
-const RELEASE: &str = "2b2d9bf";
+const RELEASE: &str = "d906814";
 const TURNS: usize = 25;
 
 /// The program of one revision, at one server.
@@ -44,8 +43,8 @@ fn output(command: &mut Command) -> String {
     String::from_utf8(output.stdout).expect("text").trim_end().to_owned()
 }
 
-/// Builds the program against the release. Returns `None` if the sources came without their history.
-fn build_released() -> Option<PathBuf> {
+/// Builds the program against the release.
+fn build_released() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let root = here.join("../..");
     let git = || {
@@ -53,10 +52,12 @@ fn build_released() -> Option<PathBuf> {
         git.current_dir(&root);
         git
     };
-    if !root.join(".git").exists()
-        || output(git().args(["rev-parse", "--is-shallow-repository"])) == "true"
-    {
-        return None;
+    let found = git().args(["cat-file", "-e", RELEASE]).output();
+    if !found.is_ok_and(|found| found.status.success()) {
+        skip_if_allowed("the git history");
+        panic!(
+            "the mixed fleet builds commit {RELEASE}; clone with git, or run `git fetch --unshallow`"
+        );
     }
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(RELEASE);
     for inner in ["release", "src"] {
@@ -79,17 +80,12 @@ fn build_released() -> Option<PathBuf> {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("..");
     let mut cargo = Command::new(env!("CARGO"));
     output(cargo.args(["build", "--quiet", "--target-dir"]).arg(&target).current_dir(&folder));
-    Some(target.join("debug/released-fleet-member"))
+    target.join("debug/released-fleet-member")
 }
 
 #[test]
 fn release_and_tree_share_a_server() {
-    let Some(released) = build_released() else {
-        // Not by `eprintln!`, whose text the test runner hides.
-        let text =
-            format!("SKIPPED: the mixed fleet needs a checkout with the history since {RELEASE}\n");
-        return io::stderr().write_all(text.as_bytes()).expect("the standard error");
-    };
+    let released = build_released();
     for server in [redis, tair].into_iter().map(|start| start()) {
         let url = server.url();
         let old = Member { program: &released, url: &url };
@@ -98,6 +94,7 @@ fn release_and_tree_share_a_server() {
             values_pass(first, second);
             transfers_pass(first, second);
             once_records_pass(first, second);
+            described_runs_pass(first, second);
             leases_pass(first, second);
             leaders_pass(first, second);
             requests_pass(first, second);
@@ -161,6 +158,39 @@ fn once_records_pass(first: Member<'_>, second: Member<'_>) {
     assert_eq!(second.run(&["once", "crashed", "2"]), "unknown");
     assert_eq!(second.run(&["rerun", "crashed", "2"]), "2");
     assert_eq!(first.run(&["once", "crashed", "3"]), "2");
+}
+
+/// The name, the holder and the fingerprint of a run reach the other release, and outlast its reconciliation.
+fn described_runs_pass(first: Member<'_>, second: Member<'_>) {
+    // `printf '30 EUR' | sha256sum`
+    const SHA256: &str = "37498d2e36653e67c935034c0ba30126377a8076601f21846701b20be7a41fbf";
+    let charge = |member: Member<'_>, key, label, amount, result| {
+        member.run(&["charge", key, label, amount, result])
+    };
+    let status = |member: Member<'_>, key| member.run(&["status", key]);
+    let run = format!("shop::charge é|web 1%|{SHA256}");
+    let crash = |key| {
+        charge(first, key, "web 1%", "30 EUR", "crash");
+        assert_eq!(status(second, key), format!("running {run}|-"));
+        assert_eq!(second.run(&["force", key]), "true");
+        assert_eq!(status(second, key), format!("unknown {run}|-"));
+    };
+
+    assert_eq!(charge(first, "paid", "web 1%", "30 EUR", "r1"), "r1");
+    assert_eq!(status(second, "paid"), format!("done r1 {run}|-"));
+    assert_eq!(charge(second, "paid", "web-2", "30 EUR", "r2"), "r1");
+    assert_eq!(charge(second, "paid", "web-2", "31 EUR", "r2"), "mismatch");
+    assert_eq!(second.run(&["forget-unknown", "paid"]), "false");
+
+    crash("resolved");
+    assert_eq!(second.run(&["resolve", "resolved", "ops=1", "r3"]), "true");
+    assert_eq!(status(first, "resolved"), format!("done r3 {run}|ops=1"));
+    assert_eq!(charge(first, "resolved", "web-2", "30 EUR", "r4"), "r3");
+    assert_eq!(charge(first, "resolved", "web-2", "31 EUR", "r4"), "mismatch");
+
+    crash("forgotten");
+    assert_eq!(second.run(&["forget-unknown", "forgotten"]), "true");
+    assert_eq!(charge(first, "forgotten", "web-2", "31 EUR", "r5"), "r5");
 }
 
 /// A lease of `first` excludes `second`, which then resumes and releases it. The next fence is higher.

@@ -3,11 +3,15 @@
 //! A literal here never changes: what a release stored must open in every later one. Those of idempotent requests are in
 //! `tests/tests/http`, and those of the command line in `cli/tests/cli/formats.rs`.
 
-use std::{collections::BTreeMap, thread, time::Duration};
+use std::{
+    collections::BTreeMap,
+    thread,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use tairlock_core::{key::slot, op::PubSubChannel};
 use tairlock_sync::{
-    DetachedLease, Key, KeyBuilder, Lock, LockGuard, LockKind, ReleaseOutcome, WaitMode,
+    DetachedLease, Key, KeyBuilder, Lock, LockGuard, LockKind, OnceStatus, ReleaseOutcome, WaitMode,
 };
 use tairlock_tests::{HANG_TIMEOUT, Server, real_time::wait_until};
 
@@ -193,6 +197,41 @@ fn records_of_once() {
     assert_eq!(run("done 00000000000000ff\n41").expect("stored"), 41);
     let begun = run("begun 00000000000000ff\n");
     assert!(matches!(begun, Err(tairlock_sync::Error::OutcomeUnknown { .. })), "{begun:?}");
+}
+
+#[test]
+fn described_records_of_once() {
+    const SHA256: &str = "37498d2e36653e67c935034c0ba30126377a8076601f21846701b20be7a41fbf";
+    let server = redis();
+    let client = client(&server);
+    let charge = |key: &str, amount| client.once::<u8>(key).name("pay é").fingerprint(amount);
+    let store = |record: &str| {
+        raw::<()>(&server, &["HSET", "old:tairlock:once", "value", record, "version", "9"]);
+    };
+    let record = |key| raw::<String>(&server, &["HGET", key, "value"]);
+    let pay = |key, amount| charge(key, amount).run(|_| Ok::<_, tairlock_sync::Error>(7));
+
+    assert_eq!(pay("new", "30 EUR").expect("it runs"), 7);
+    let words =
+        format!("name=pay%20%C3%A9 holder=web-1 lease=???????? began={MILLIS} sha256={SHA256}");
+    assert_shape(&record("new:tairlock:once"), &format!("done ???????????????? {words}\n7"));
+
+    let words = format!(
+        "name=pay%20%C3%A9 holder=web%200 lease=6f1c1f0e began=1790000000000 sha256={SHA256}"
+    );
+    store(&format!("begun 00000000000000ff {words}\n"));
+    assert!(charge("old", "30 EUR").resolve(&41).expect("a reply"));
+    let resolved = format!("done 00000000000000ff {words} resolved=web-1\n41");
+    assert_eq!(record("old:tairlock:once"), resolved);
+
+    let Ok(OnceStatus::Done { run, result: 41, .. }) = charge("old", "30 EUR").status() else {
+        panic!("no result");
+    };
+    let parts = [run.name(), run.holder(), run.fingerprint(), run.resolved_by()];
+    assert_eq!(parts, ["pay é", "web 0", SHA256, "web-1"].map(Some));
+    assert_eq!(run.began(), Some(UNIX_EPOCH + Duration::from_secs(1_790_000_000)));
+    let other = pay("old", "31 EUR");
+    assert!(matches!(other, Err(tairlock_sync::Error::FingerprintMismatch { .. })), "{other:?}");
 }
 
 #[test]
