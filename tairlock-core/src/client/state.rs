@@ -136,7 +136,7 @@ impl ClientState {
     }
 }
 
-#[cfg(all(test, unix, not(miri)))]
+#[cfg(all(test, unix))]
 mod tests {
     use std::{fs, process};
 

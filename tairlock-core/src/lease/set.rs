@@ -308,7 +308,6 @@ mod tests {
     }
 
     #[test]
-    #[cfg(not(miri))]
     fn endless_list_of_unknown_length_is_refused() {
         let lock = options("k", None);
         let error = LockSet::new(std::iter::from_fn(|| Some(lock.clone()))).unwrap_err();

@@ -1,10 +1,6 @@
 //! [`ForkDetector`]: the difference between a process and those that were forked from it.
 
-// Miri has no `pthread_atfork`.
-#[cfg(not(miri))]
 use forkguard::Guard;
-#[cfg(miri)]
-use forkguard::pid::Guard;
 
 /// The process that created this value, as opposed to those that were forked from it later.
 ///

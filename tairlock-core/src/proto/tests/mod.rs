@@ -10,7 +10,6 @@ mod isolation;
 mod leader_watch;
 mod lease_manager;
 mod outages;
-#[cfg(not(miri))]
 mod properties;
 mod queue_hints;
 mod releases;

@@ -33,7 +33,7 @@ fn expanded(code: &str) -> Vec<String> {
 
 #[test]
 fn pages_name_files_that_exist() {
-    let mut sources: Vec<File> = [".rs", ".toml", ".lua", "run", "install", "sanitize", "steps.sh"]
+    let mut sources: Vec<File> = [".rs", ".toml", ".lua", "run", "install", "steps.sh"]
         .into_iter()
         .flat_map(|ending| files("", ending))
         .collect();

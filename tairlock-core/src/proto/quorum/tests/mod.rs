@@ -1,7 +1,6 @@
 //! Tests of requests to embedded servers, some of which are down, silent, or empty.
 
 mod kleppmann;
-#[cfg(not(miri))]
 mod properties;
 mod replies;
 mod servers;
