@@ -18,3 +18,8 @@ pub(crate) const NOT_EXECUTABLE: u8 = 126;
 pub(crate) const NOT_FOUND: u8 = 127;
 /// The number that is added to that of a signal.
 pub(crate) const SIGNAL: u8 = 128;
+
+/// Returns the code by which a shell reports the death by `signal`.
+pub(crate) fn of_signal(signal: i32) -> u8 {
+    u8::try_from(signal).map_or(u8::MAX, |signal| SIGNAL.saturating_add(signal))
+}

@@ -370,10 +370,6 @@ pub(crate) struct BenchArguments {
 /// The arguments of the watchdog, which `run` starts.
 #[derive(Args, Debug)]
 pub(crate) struct WatchdogArguments {
-    /// The process group of the command, unless the watchdog is in it already.
-    #[arg(long)]
-    pub(crate) group: Option<i32>,
-
     /// The time between SIGTERM and SIGKILL in milliseconds.
     #[arg(long)]
     pub(crate) kill_after: u64,

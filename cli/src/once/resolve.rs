@@ -72,7 +72,7 @@ fn result(arguments: &ResolveArguments) -> anyhow::Result<Vec<u8>> {
     if arguments.raw { Ok(bytes) } else { Ok(json_text(&bytes)?.into()) }
 }
 
-/// Returns the JSON in `bytes`, without the byte order mark that an editor may have added.
+/// Returns the JSON in `bytes`, without the byte order mark and the line ending that an editor may have added.
 fn json_text(bytes: &[u8]) -> anyhow::Result<&str> {
     // PowerShell's `>` writes UTF-16. With `--raw`, that would be stored as a result that no caller can decode.
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..0x80, 0, _, 0, ..] | [0, 1..0x80, 0, ..] =
@@ -84,9 +84,11 @@ fn json_text(bytes: &[u8]) -> anyhow::Result<&str> {
     let Ok(text) = str::from_utf8(bytes) else {
         bail!("the result is not UTF-8; save it as UTF-8 ({raw})");
     };
-    let text = text.trim_start_matches('\u{feff}');
+    let text = text.trim_start_matches('\u{feff}').trim_ascii();
     if let Err(error) = serde_json::from_str::<IgnoredAny>(text) {
-        bail!("the result is not JSON: {error}; write a string as '\"text\"' ({raw})");
+        bail!(
+            "the result is not JSON: {error}; a string needs double quotes, so type '\"text\"' in a shell, and the result of `run --once` is null ({raw})"
+        );
     }
     Ok(text)
 }

@@ -69,7 +69,7 @@ impl Record {
 
     /// Creates the record of a wait that `signal` has ended.
     fn interrupted(arguments: &RunArguments, signal: i32, waited: Duration) -> Self {
-        let code = exit_code::SIGNAL.saturating_add(signal.try_into().unwrap_or_default());
+        let code = exit_code::of_signal(signal);
         Self { signal: Some(signal), ..Self::new(arguments, "interrupted", code, waited) }
     }
 }

@@ -1,6 +1,9 @@
 //! The processes below this one, and signals to them.
 
-use std::{collections::HashMap, fs};
+use std::{
+    collections::{HashMap, VecDeque},
+    fs,
+};
 
 use anyhow::ensure;
 use rustix::{
@@ -18,14 +21,14 @@ use crate::output::shown;
 struct Process {
     id: Pid,
     parent: Pid,
-    /// The time of its start in clock ticks, which tells it from a later process with the same ID.
-    started: u64,
+    /// The time of its start in clock ticks, which tells it from a later process with the same ID; `None` if `/proc` hides it.
+    started: Option<u64>,
 }
 
 impl Process {
     fn read(id: Pid) -> Option<Self> {
         let fields = status_fields(id)?;
-        Some(Self { id, parent: parse_id(fields.get(1)?)?, started: fields.get(19)?.parse().ok()? })
+        Some(Self { id, parent: parse_id(fields.get(1)?)?, started: fields.get(19)?.parse().ok() })
     }
 }
 
@@ -64,25 +67,22 @@ pub(super) fn check_proc() -> anyhow::Result<()> {
 
 /// Returns the children of this process. Their IDs are not reused before it has waited for them.
 pub(super) fn children() -> Vec<Pid> {
-    let own = getpid();
-    all().into_iter().filter(|process| process.parent == own).map(|process| process.id).collect()
+    children_of(getpid(), &all()).into_iter().map(|process| process.id).collect()
 }
 
 /// Sends SIGTERM to every process below this one that is not in `signaled`, and adds it there with its name.
+///
+/// The new children of a process that has had its signal are spared while it lives, because they may be its cleanup.
 pub(super) fn terminate_descendants(signaled: &mut HashMap<Pid, String>) {
     let all = all();
-    let mut found = vec![getpid()];
-    let mut next = 0;
-    while let Some(&parent) = found.get(next) {
-        next += 1;
-        for process in all.iter().filter(|process| process.parent == parent) {
-            found.push(process.id);
-            signaled.entry(process.id).or_insert_with(|| {
-                let name = fs::read(format!("/proc/{}/comm", process.id.as_raw_nonzero()));
-                terminate(*process);
-                shown(name.unwrap_or_default().trim_ascii_end())
-            });
-        }
+    let mut found = VecDeque::from(children_of(getpid(), &all));
+    while let Some(process) = found.pop_front() {
+        signaled.entry(process.id).or_insert_with(|| {
+            found.extend(children_of(process.id, &all));
+            let name = fs::read(format!("/proc/{}/comm", process.id.as_raw_nonzero()));
+            terminate(process);
+            shown(name.unwrap_or_else(|_| b"?".to_vec()).trim_ascii_end())
+        });
     }
 }
 
@@ -91,10 +91,9 @@ fn terminate(process: Process) {
     // A handle rules out that the ID is reused between the check and the signal. Linux before 5.3 has none, and a container's
     // filter may refuse either call. The signal then goes to the ID, which the kernel reuses only after all others.
     let handle = pidfd_open(process.id, PidfdFlags::empty());
-    // A child keeps its ID until this process waits for it. For the others, an unchanged parent would be the wrong test: a
-    // shell dies of its SIGTERM at once, and its children have a new parent before their turn comes.
-    let is_same = |now: Process| now.started == process.started;
-    if process.parent != getpid() && !Process::read(process.id).is_some_and(is_same) {
+    // An unchanged parent would be the wrong test: a shell dies of its SIGTERM at once, and its children have a new parent
+    // before their turn comes.
+    if Process::read(process.id).and_then(|now| now.started) != process.started {
         return;
     }
     // A stopped process handles no signal.
@@ -135,15 +134,25 @@ pub(super) async fn reap_orphans(mut child_ended: tokio::signal::unix::Signal) {
 fn all() -> Vec<Process> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let ids = entries.filter_map(|entry| parse_id(entry.file_name().to_str()?));
-    let mut all: Vec<_> = ids.filter_map(Process::read).collect();
-    // With `hidepid`, as under systemd's `ProtectProc`, the folder lacks a command that has a file capability.
-    let children = fs::read_to_string("/proc/thread-self/children").unwrap_or_default();
-    for id in children.split_whitespace().filter_map(parse_id) {
-        if all.iter().all(|process| process.id != id) {
-            all.push(Process { id, parent: getpid(), started: 0 });
+    ids.filter_map(Process::read).collect()
+}
+
+/// Returns the children of `parent` in `all`, and those that only its threads list.
+///
+/// With `hidepid`, as under systemd's `ProtectProc`, `all` lacks a process that has a file capability. The threads' lists
+/// alone would not do, because not every kernel has them.
+fn children_of(parent: Pid, all: &[Process]) -> Vec<Process> {
+    let mut children: Vec<_> = all.iter().filter(|it| it.parent == parent).copied().collect();
+    let threads = fs::read_dir(format!("/proc/{}/task", parent.as_raw_nonzero()));
+    for thread in threads.into_iter().flatten().flatten() {
+        let listed = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+        for id in listed.split_whitespace().filter_map(parse_id) {
+            if children.iter().all(|child| child.id != id) {
+                children.push(Process::read(id).unwrap_or(Process { id, parent, started: None }));
+            }
         }
     }
-    all
+    children
 }
 
 fn parse_id(text: &str) -> Option<Pid> {

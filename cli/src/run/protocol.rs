@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use tairlock_core::time::Timestamp;
 
 use super::deadlines::Deadlines;
+use crate::exit_code;
 
 /// A message to the watchdog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +23,11 @@ pub(super) enum Instruction {
 }
 
 impl Instruction {
+    /// Returns the deadlines of a renewal.
+    pub(super) const fn deadlines(&self) -> Option<Deadlines> {
+        if let Self::Renew(deadlines) = self { Some(*deadlines) } else { None }
+    }
+
     /// Returns the message as a line.
     pub(super) fn encode(self) -> String {
         match self {
@@ -108,6 +114,13 @@ pub(super) struct Outcome {
     pub(super) is_overdue: bool,
     /// The names of the processes that the command left behind, and that the watchdog had to end.
     pub(super) ended: Vec<String>,
+}
+
+impl Outcome {
+    /// Returns the end of a process that `signal` has killed.
+    pub(super) fn of_signal(signal: i32) -> Self {
+        Self { code: exit_code::of_signal(signal), signal: Some(signal), ..Self::default() }
+    }
 }
 
 fn nanos(time: Timestamp) -> u128 {

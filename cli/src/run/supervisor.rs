@@ -3,7 +3,10 @@
 use std::{
     fmt,
     io::{self, PipeReader, Write as _},
-    os::{fd::AsFd as _, unix::net::UnixStream},
+    os::{
+        fd::AsFd as _,
+        unix::{net::UnixStream, process::ExitStatusExt as _},
+    },
     time::Duration,
 };
 
@@ -21,9 +24,9 @@ use tokio::{
 use super::{
     deadlines::Deadlines,
     descriptors::Descriptors,
-    processes::{children, group_of, kill_descendants},
+    processes::{children, kill_descendants},
     protocol::{Instruction, Outcome, Reports},
-    signals::Signals,
+    signals::{Signals, is_termination},
 };
 use crate::{
     arguments::{RunArguments, VARIABLES},
@@ -92,6 +95,8 @@ struct Supervisor<'a> {
     watchdog: Child,
     watchdog_id: Pid,
     control: UnixStream,
+    /// The instructions for which `control` had no room yet.
+    unsent: Vec<u8>,
     reports: PipeReader,
     deadlines: Deadlines,
     /// The reason of the loss, and when the watchdog has failed to end the command after it.
@@ -112,7 +117,8 @@ struct Supervisor<'a> {
 const SLACK: Duration = Duration::from_secs(1);
 
 impl<'a> Supervisor<'a> {
-    /// Starts the watchdog. After an error, none runs.
+    /// Starts the watchdog, which waits for its first deadlines. It must not get them here, because tokio can return an error
+    /// after it has created the process. The command would then run, and its record would be undone.
     fn start(lease: &'a Lease, arguments: &'a RunArguments) -> anyhow::Result<Self> {
         let inherited = children();
         // Processes that outlive the watchdog become children of this one.
@@ -120,16 +126,11 @@ impl<'a> Supervisor<'a> {
         let mut command = Command::new("/proc/self/exe");
         let (reports, report) = io::pipe()?;
         let input = io::stdin().as_fd().try_clone_to_owned()?;
-        let mut control = Descriptors { input, report }.send(command.as_std_mut())?;
-        let deadlines = Deadlines::new(lease, arguments.ttl(), arguments.kill_after);
-        control.write_all(Instruction::Renew(deadlines).encode().as_bytes())?;
-
+        let control = Descriptors { input, report }.send(command.as_std_mut())?;
+        // A watchdog that is stopped reads nothing, and this process must stay awake to continue or kill it.
+        control.set_nonblocking(true)?;
         // `pkill --full tairlock` must not find it.
         command.arg0("lease-watchdog").arg("watchdog");
-        // A signal to the group must not end the watchdog before it handles signals. It could not return to a group without a number.
-        if let Some(group) = group_of(getpid()) {
-            command.process_group(0).arg("--group").arg(group.as_raw_nonzero().to_string());
-        }
         command.arg("--kill-after").arg(millis(arguments.kill_after).to_string());
         command.arg("--linger").arg(millis(arguments.linger).to_string());
         command.arg("--").args(arguments.command());
@@ -141,12 +142,14 @@ impl<'a> Supervisor<'a> {
         }
         let watchdog = command.spawn().context("cannot start the watchdog")?;
         let id = watchdog.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
+        let deadlines = Deadlines::new(lease, arguments.ttl(), arguments.kill_after);
         Ok(Self {
             lease,
             arguments,
             watchdog,
             watchdog_id: id.expect("a child has its ID until it is awaited"),
             control,
+            unsent: Vec::new(),
             reports,
             deadlines,
             lost: None,
@@ -160,6 +163,7 @@ impl<'a> Supervisor<'a> {
 
     /// Returns when every process of the command has ended.
     async fn wait(mut self, signals: &mut Signals) -> Supervised {
+        self.instruct(Instruction::Renew(self.deadlines));
         let period =
             (self.arguments.ttl() / 20).clamp(Duration::from_millis(5), Duration::from_secs(1));
         let mut ticks = interval(period);
@@ -167,7 +171,7 @@ impl<'a> Supervisor<'a> {
         loop {
             tokio::select! {
                 // As process 1, the task that reaps orphans may have taken the status. The report has the outcome.
-                _ = self.watchdog.wait() => return self.conclude(),
+                status = self.watchdog.wait() => return self.conclude(status.ok().and_then(|it| it.signal())),
                 signal = signals.next() => self.instruct(Instruction::Forward(signal)),
                 reason = self.lease.lost(), if self.lost.is_none() => {
                     let overdue_at = time::now() + self.arguments.kill_after + SLACK;
@@ -181,6 +185,7 @@ impl<'a> Supervisor<'a> {
 
     /// Passes renewals on, and ends a watchdog that does not do its work.
     fn check(&mut self) {
+        self.flush();
         self.notice_stop();
         let deadlines = Deadlines::new(self.lease, self.arguments.ttl(), self.arguments.kill_after);
         if deadlines != self.deadlines && self.lost.is_none() {
@@ -223,11 +228,21 @@ impl<'a> Supervisor<'a> {
     }
 
     fn instruct(&mut self, instruction: Instruction) {
-        // If the watchdog has ended, its outcome follows.
-        _ = self.control.write_all(instruction.encode().as_bytes());
+        self.unsent.extend(instruction.encode().bytes());
+        self.flush();
     }
 
-    fn conclude(mut self) -> Supervised {
+    fn flush(&mut self) {
+        // After an error, either the watchdog has ended and its outcome follows, or the next check tries again.
+        while !self.unsent.is_empty()
+            && let Ok(count @ 1..) = self.control.write(&self.unsent)
+        {
+            self.unsent.drain(..count);
+        }
+    }
+
+    /// `signal` is the one that has killed the watchdog.
+    fn conclude(mut self, signal: Option<i32>) -> Supervised {
         // The pipe ends once the launcher has become the command or has died, so the command cannot start after this read.
         let Reports { may_have_started, refusal, outcome } = match io::read_to_string(&self.reports)
         {
@@ -249,9 +264,11 @@ impl<'a> Supervisor<'a> {
             (None, None) if may_have_started => {
                 Err(anyhow!("the watchdog has failed, and the command was killed"))
             }
-            (None, None) => {
-                Err(anyhow!("the watchdog has failed, and the command was not started"))
-            }
+            // A signal to the whole group has arrived before the watchdog had its handlers.
+            (None, None) => match signal.filter(|&signal| is_termination(signal)) {
+                Some(signal) => Ok(End::Exited(Outcome::of_signal(signal))),
+                None => Err(anyhow!("the watchdog has failed, and the command was not started")),
+            },
         };
         Supervised { end, may_have_started }
     }

@@ -1,5 +1,11 @@
 //! [`Turn`]: the right to run the command, which is the lock and, with `--once`, the record of the run.
 
+use std::{io, os::fd::AsFd as _};
+
+use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
+    io::retry_on_intr,
+};
 use tairlock::{
     __private::{Run, Start},
     Client, Codec, Error, Expiry, Lock, LockGuard, Once,
@@ -47,10 +53,21 @@ impl Work {
             // A command that was ended had no say. A shell reports that of its own child by a code from 128 on,
             // and many programs catch the signal and exit with a code of their own, in the middle of their work.
             code if code >= exit_code::SIGNAL || signals.has_termination() => Self::Unknown,
+            // Most languages ignore SIGPIPE. Their programs exit with 1 at the first write that fails, also in mid-work.
+            _ if is_output_closed() => Self::Unknown,
             code if arguments.unknown_codes.contains(&code) => Self::Unknown,
             _ => Self::NotDone,
         }
     }
+}
+
+/// Returns whether the reader has gone from one of the two outputs, which the command shares with this process.
+fn is_output_closed() -> bool {
+    let (stdout, stderr) = (io::stdout(), io::stderr());
+    let mut outputs =
+        [stdout.as_fd(), stderr.as_fd()].map(|it| PollFd::from_borrowed_fd(it, PollFlags::empty()));
+    _ = retry_on_intr(|| poll(&mut outputs, Some(&Timespec::default())));
+    outputs.iter().any(|output| output.revents().intersects(PollFlags::ERR | PollFlags::HUP))
 }
 
 /// Returns the work of `--once`, if that is given.

@@ -21,9 +21,10 @@ use rustix::{
     io::Errno,
     process::{
         Pid, Signal, WaitOptions, WaitStatus, getpgid, getpid, kill_process, set_child_subreaper,
-        set_parent_process_death_signal, setpgid, setsid, wait,
+        set_parent_process_death_signal, setsid, wait,
     },
 };
+use signal_hook::consts::SIGTSTP;
 use tairlock_core::time::{self, Timestamp};
 
 use super::{
@@ -34,7 +35,7 @@ use super::{
     signals::{Flags, child_ended, is_termination},
     witness::Witness,
 };
-use crate::{arguments::WatchdogArguments, exit_code::SIGNAL};
+use crate::arguments::WatchdogArguments;
 
 /// The longest time between two looks at the clock. A timer does not count the time that a machine is suspended.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
@@ -62,16 +63,25 @@ pub(crate) fn watch(arguments: &WatchdogArguments) -> anyhow::Result<ExitCode> {
     let descriptors = Descriptors::receive().context("cannot start the command")?;
     let control = File::from(io::stdin().as_fd().try_clone_to_owned()?);
     let mut instructions = Instructions { control: Some(control), partial: String::new() };
-    let mut received = instructions.read()?.into_iter();
-    let Some(Instruction::Renew(deadlines)) = received.next() else {
+    let group = group_of(getpid());
+    let witness = Witness::start().context("cannot start the command")?;
+    let received = instructions.read()?;
+    let Some(deadlines) = received.iter().rev().find_map(Instruction::deadlines) else {
         anyhow::bail!("`run` has ended");
     };
-    let (command, witness) = launch(arguments, &descriptors).context("cannot start the command")?;
-    // The witness saw these, but the command did not exist yet.
-    let early = flags.take();
+    // A machine that was suspended since the grant must not start the command beside that of the next holder.
+    let is_overdue = time::now() >= deadlines.terminate_at;
+    if is_overdue || received.contains(&Instruction::End) {
+        Report::Ended(Outcome { is_overdue, ..Outcome::default() }).send(&descriptors.report)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let command = launch(arguments, &descriptors).context("cannot start the command")?;
+    // The witness saw these, but the command did not exist yet. A Ctrl-Z is left out: if `fg` has followed already, nothing
+    // would continue the command.
+    let early = flags.take().into_iter().filter(|&signal| signal != SIGTSTP);
     let mut watchdog = Watchdog {
         command,
-        group: arguments.group.and_then(Pid::from_raw),
+        group,
         witness,
         outcome: None,
         exited_at: Timestamp::NEVER,
@@ -87,34 +97,27 @@ pub(crate) fn watch(arguments: &WatchdogArguments) -> anyhow::Result<ExitCode> {
         instructions,
         child_ended,
     };
-    early.into_iter().for_each(|signal| watchdog.deliver(signal));
+    early.for_each(|signal| watchdog.deliver(signal));
     // A signal may arrive together with the first deadlines.
-    received.for_each(|instruction| watchdog.follow(instruction));
+    received.into_iter().for_each(|instruction| watchdog.follow(instruction));
     let outcome = watchdog.run()?;
     // If `run` was killed, nobody is left to tell.
     _ = Report::Ended(outcome).send(&descriptors.report);
     Ok(ExitCode::SUCCESS)
 }
 
-/// Starts the witness and the command in the process group of `run`, as the terminal expects it, and then leaves the session.
+/// Starts the command in the process group of `run`, as the terminal expects it, and then leaves the session.
 ///
 /// With its parent in another group of that session, the command's end could orphan its group. The kernel then sends
 /// SIGHUP to the whole group if a member is stopped (POSIX, `_exit`).
-fn launch(
-    arguments: &WatchdogArguments,
-    descriptors: &Descriptors,
-) -> anyhow::Result<(Pid, Witness)> {
+fn launch(arguments: &WatchdogArguments, descriptors: &Descriptors) -> anyhow::Result<Pid> {
     let own = getpid().as_raw_nonzero().to_string();
-    if let Some(group) = arguments.group {
-        setpgid(None, Pid::from_raw(group))?;
-    }
-    let witness = Witness::start()?;
     let mut launcher = Command::new("/proc/self/exe");
     launcher.arg0("tairlock").args(["launch", "--parent", &own, "--"]).args(&arguments.command);
     descriptors.send(&mut launcher)?;
     let child = launcher.spawn()?;
     setsid()?;
-    Ok((Pid::from_child(&child), witness))
+    Ok(Pid::from_child(&child))
 }
 
 struct Watchdog {
@@ -175,7 +178,9 @@ impl Watchdog {
     /// Gives the rest of the command's processes their time: a filter such as `gzip` may still be writing its output.
     fn on_exit(&mut self, status: WaitStatus) {
         let signal = status.terminating_signal();
-        self.outcome = Some(Outcome { code: exit_code(status), signal, ..Outcome::default() });
+        let code = status.exit_status().and_then(|code| code.try_into().ok()).unwrap_or(u8::MAX);
+        self.outcome =
+            Some(signal.map_or(Outcome { code, ..Outcome::default() }, Outcome::of_signal));
         // A shell that dies of a signal leaves its children at work, and nobody has told them.
         let is_abandoned = signal.is_some_and(|signal| self.forwarded.contains(&signal));
         let linger = if is_abandoned { Duration::ZERO } else { self.linger };
@@ -189,7 +194,7 @@ impl Watchdog {
         if self.kill_at.is_none() && now >= self.deadlines.terminate_at {
             self.is_overdue = true;
             self.end();
-        } else if now >= self.linger_until {
+        } else if self.kill_at.is_some() || now >= self.linger_until {
             // The lock covers everything that the command has started, also what has begun since the last round.
             self.end();
         }
@@ -300,10 +305,4 @@ impl Instructions {
         let lines: String = self.partial.drain(..end).collect();
         Ok(lines.lines().filter_map(Instruction::parse).collect())
     }
-}
-
-/// Returns the exit code that a shell would report.
-fn exit_code(status: WaitStatus) -> u8 {
-    let signal = || status.terminating_signal().map(|signal| i32::from(SIGNAL) + signal);
-    status.exit_status().or_else(signal).and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
 }

@@ -1,6 +1,6 @@
 //! `tairlock run` where a container or a hardened service restricts it: filtered system calls, process 1, an odd `/proc`.
 
-use std::{env::consts::ARCH, process::Command, thread};
+use std::{env::consts::ARCH, fs, process::Command, thread};
 
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 
@@ -53,6 +53,25 @@ fn lost_lock_sends_sigterm_without_pidfd() {
     }
 }
 
+/// `hidepid` hides a process whose program is unreadable or has a file capability. It got no signal.
+#[test]
+fn lost_lock_sends_sigterm_to_a_hidden_process() {
+    let (_server, cli) = server();
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+    let job = format!(
+        "trap 'echo cleaned up; exit' TERM; cat /proc/$$/stat || echo hidden\n\
+         '{TAIRLOCK}' release -fy job > /dev/null & {IDLE}"
+    );
+    fs::write(folder.path().join("job"), job).expect("a script");
+    let script = format!(
+        "cd '{}' && install -m 111 /bin/sh sh && mount -t proc -o hidepid=ptraceable proc /proc && \
+         unshare --map-user=1000 --map-group=1000 \"$0\" run job --keep-env --kill-after 20s -c 'trap : TERM; ./sh job; :'",
+        folder.path().display()
+    );
+    let ended = output_in(&cli, "--map-root-user --pid --kill-child --mount", &script);
+    assert_eq!((ended.code, &*ended.stdout), (Some(123), "hidden\ncleaned up\n"), "{ended:?}");
+}
+
 /// The shell died of its signal first. Its workers then had another parent, and were taken for other processes.
 #[test]
 fn lost_lock_sends_sigterm_to_the_workers_of_a_shell() {
@@ -65,6 +84,23 @@ fn lost_lock_sends_sigterm_to_the_workers_of_a_shell() {
     redis::cmd("DEL").arg("job").exec(&mut server.cli()).expect("DEL");
     let lines: Vec<_> = std::iter::from_fn(|| run.next_line()).collect();
     assert_eq!(lines, ["cleaned up"; WORKERS]);
+    assert_eq!(run.exit_code(), Some(123));
+}
+
+/// A process that was started after the search for processes worked on until it was killed.
+#[test]
+fn lost_lock_sends_sigterm_to_a_late_orphan_but_not_to_a_cleanup() {
+    let (server, cli) = server();
+    let orphan = "trap 'echo ended; exit' TERM; sleep 600 & kill -KILL $$; wait";
+    // The end of the first orphan wakes the watchdog, while the cleanup runs.
+    let cleanup = "(sleep 0.1 &); sleep 1.5 && echo cleaned up";
+    let script =
+        format!("stop() {{ {cleanup}; ({orphan}) & wait; }}; trap stop TERM; echo ready; {IDLE}");
+    let mut run =
+        cli.start(&["run", "job", "--kill-after", "25s", "--linger", "forever", "-c", &script]);
+    assert_eq!(run.line(), "ready");
+    redis::cmd("DEL").arg("job").exec(&mut server.cli()).expect("DEL");
+    assert_eq!([run.line(), run.line()], ["cleaned up", "ended"]);
     assert_eq!(run.exit_code(), Some(123));
 }
 
@@ -137,8 +173,8 @@ fn command_that_never_started_leaves_no_unknown_outcome() {
         assert!(ended.code == Some(code) && ended.stderr.contains("cannot run"), "{ended:?}");
         assert_next_call_runs(&cli);
     }
-    // The watchdog needs the first call, and the start of the watchdog the second one.
-    for call in [libc::SYS_recvmsg, libc::SYS_setpgid] {
+    // `run` needs the first call to start the watchdog, which needs the second one.
+    for call in [libc::SYS_sendmsg, libc::SYS_recvmsg] {
         let ended = output_without(&cli, call, libc::EPERM, &["run", "job", "--once", "echo"]);
         assert_eq!((ended.code, &*ended.stdout), (Some(125), ""), "{ended:?}");
         assert_next_call_runs(&cli);

@@ -63,6 +63,17 @@ fn closed_pipe_ends_no_work() {
     assert!(fs::read_to_string(chart).expect("the chart").contains("</svg>"));
 }
 
+/// A script that had made its payment failed at its next line of output, and the next call paid again.
+#[test]
+fn failure_behind_a_closed_pipe_is_an_unknown_outcome() {
+    let (_server, cli) = server();
+    for (command, code, next) in [("false", 1, 122), ("true", 0, 0), ("/no/such/program", 127, 9)] {
+        let first = start_unread(&cli, &format!("run --once {command} {command}"));
+        assert_eq!(exit_code(first), Some(code));
+        assert_eq!(cli.output(&["run", "--once", command, "-c", "exit 9"]).code, Some(next));
+    }
+}
+
 #[test]
 fn closed_pipe_is_no_free_lock() {
     let (server, cli) = server();

@@ -91,6 +91,17 @@ fn stopped_watchdog_is_continued() {
     assert_eq!(ended.code, Some(6), "{ended:?}");
 }
 
+/// The instructions fill the socket. A `run` that waited for room would neither continue the watchdog nor renew the lease.
+#[test]
+fn burst_of_signals_to_a_stopped_watchdog_blocks_nothing() {
+    let (_server, cli) = server();
+    let script = "trap 'exit 6' USR1; read _ _ _ run _ < /proc/$PPID/stat; \
+                  for _ in $(seq 3000); do kill -STOP $PPID; kill -WINCH $run; : $(:); done; \
+                  kill -USR1 $run; while :; do sleep 0.05; done";
+    let mut run = cli.start(&["run", "job", "--ttl", "10m", "-c", script]);
+    assert_eq!(run.exit_code(), Some(6));
+}
+
 #[test]
 fn ignored_hangup_stays_ignored() {
     let (_server, cli) = server();
