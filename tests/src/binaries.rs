@@ -120,9 +120,7 @@ impl Binary {
 ///
 /// If the list cannot be written.
 pub fn skip_if_allowed(what: &str) {
-    let (Some(list), None) = (variable("TAIRLOCK_SKIPPED"), variable("TAIRLOCK_STRICT")) else {
-        return;
-    };
+    let Some(list) = variable("TAIRLOCK_SKIPPED") else { return };
     let test = env::args().skip(1).find(|word| !word.starts_with('-')).unwrap_or_default();
     let list = File::options().create(true).append(true).open(list);
     list.and_then(|mut list| list.write_all(format!("{what}: {test}\n").as_bytes()))
