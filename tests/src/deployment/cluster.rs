@@ -253,7 +253,7 @@ impl Cluster {
     }
 
     /// Has the replica of the node that serves `key` take its place (`CLUSTER FAILOVER`), which loses no write.
-    /// Returns the numbers of both.
+    /// Returns the numbers of both, once every running node has heard of it. Until then, a client may still be told of the old one.
     ///
     /// # Errors
     ///
@@ -272,7 +272,7 @@ impl Cluster {
         wait_until("the replica serves the key", || {
             let owner = self.owner(key).map_err(|error| error.to_string())?;
             if owner == new {
-                return Ok((old, new));
+                return Ok(());
             }
             if asked.is_none_or(|asked| asked.elapsed() > MANUAL_FAILOVER_TIMEOUT) {
                 let mut replica = self.nodes[new].cli();
@@ -280,7 +280,22 @@ impl Cluster {
                 asked = Some(Instant::now());
             }
             Err(format!("node {owner} does"))
-        })
+        })?;
+        let slot = cluster(&["KEYSLOT"]).arg(key).query(&mut self.nodes[new].cli())?;
+        for mut link in self.nodes.iter().filter_map(up) {
+            wait_until("every node names the new primary", || {
+                self.is_owner(&mut link, new, slot).then_some(()).ok_or_else(|| "another".into())
+            })?;
+        }
+        Ok((old, new))
+    }
+
+    /// Whether node number `at` has this slot, according to the node behind `link`.
+    fn is_owner(&self, link: &mut Connection, at: usize, slot: u16) -> bool {
+        // Redis 6.2 names itself by its own port, and later servers by the announced one.
+        let own = self.nodes[at].port();
+        let announced = self.proxies.get(at).map_or(own, Proxy::port);
+        [own, announced].into_iter().any(|port| serves(link, port, slot))
     }
 
     /// Moves one slot to another primary, with all that it holds, as resharding does.
@@ -342,10 +357,7 @@ impl Cluster {
         let from = wait_until("an owner of the slot", || {
             let mut nodes = self.nodes.iter().enumerate();
             let owner = nodes.position(|(at, node)| {
-                // Redis 6.2 names itself by its own port, and later servers by the announced one.
-                let announced = self.proxies.get(at).map_or(node.port(), Proxy::port);
-                let mut ports = [node.port(), announced].into_iter();
-                up(node).is_some_and(|mut link| ports.any(|port| serves(&mut link, port, slot)))
+                up(node).is_some_and(|mut link| self.is_owner(&mut link, at, slot))
             });
             owner.ok_or_else(|| "none".into())
         })?;
@@ -359,7 +371,7 @@ impl Cluster {
     }
 }
 
-/// Whether the node behind `link`, which goes by `port`, has this slot.
+/// Whether the node that goes by `port` has this slot, according to the node behind `link`.
 fn serves(link: &mut Connection, port: u16, slot: u16) -> bool {
     let Ok(Value::Array(ranges)) = cluster(&["SLOTS"]).query(link) else { return false };
     ranges.into_iter().any(|range| {
