@@ -1,6 +1,7 @@
 //! [`Clock`] with the feature `test-util`: the lease clock of the process, or one that a test moves.
 
 use std::{
+    fmt::Debug,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -15,7 +16,30 @@ use super::{
 
 /// The clock of a client, and of its leases. Defaults to the lease clock of the process ([`now`](super::now)).
 #[derive(Clone, Debug, Default)]
-pub struct Clock(Option<Arc<VirtualClock>>);
+pub struct Clock(Source);
+
+#[derive(Clone, Debug, Default)]
+enum Source {
+    #[default]
+    System,
+    Test(Arc<VirtualClock>),
+    Simulated(Arc<dyn SimulatedClock>),
+}
+
+/// The clock of one machine in a simulation. One thread polls all tasks there, so nothing waits for an [`Activity`].
+pub trait SimulatedClock: Debug + Send + Sync {
+    /// Returns the current time.
+    fn now(&self) -> Timestamp;
+
+    /// Returns the future that ends at `at`.
+    fn sleep_until(&self, at: Timestamp) -> Sleep;
+
+    /// Returns the next random bits.
+    fn random(&self) -> u128;
+
+    /// Returns the count of the locks that were granted on this machine.
+    fn grants(&self) -> &super::Grants;
+}
 
 /// A call or a background task of a client. A clock that a test moves waits for it.
 #[derive(Debug)]
@@ -25,37 +49,59 @@ impl Clock {
     /// Returns the lease clock of the process.
     #[must_use]
     pub const fn system() -> Self {
-        Self(None)
+        Self(Source::System)
     }
 
     /// Returns a clock that moves with `clock`.
     #[must_use]
     pub const fn of_test(clock: Arc<VirtualClock>) -> Self {
-        Self(Some(clock))
+        Self(Source::Test(clock))
+    }
+
+    /// Returns the clock of a simulated machine.
+    #[must_use]
+    pub const fn simulated(clock: Arc<dyn SimulatedClock>) -> Self {
+        Self(Source::Simulated(clock))
     }
 
     /// Returns the current time.
     #[must_use]
     pub fn now(&self) -> Timestamp {
-        self.0.as_ref().map_or_else(super::now, |clock| clock.now())
+        match &self.0 {
+            Source::System => super::now(),
+            Source::Test(clock) => clock.now(),
+            Source::Simulated(clock) => clock.now(),
+        }
     }
 
     /// Returns the count of the locks that were granted on this clock.
     #[must_use]
     pub fn grants(&self) -> &super::Grants {
-        self.0.as_ref().map_or(&super::grants::OF_PROCESS, |clock| &clock.grants)
+        match &self.0 {
+            Source::System => &super::grants::OF_PROCESS,
+            Source::Test(clock) => &clock.grants,
+            Source::Simulated(clock) => clock.grants(),
+        }
     }
 
     /// Returns the wall clock's time in microseconds since 1970.
     #[must_use]
     pub fn unix_micros(&self) -> u64 {
-        self.0.as_ref().map_or_else(super::unix_micros, |clock| clock.unix_micros())
+        match &self.0 {
+            Source::System => super::unix_micros(),
+            Source::Test(clock) => clock.unix_micros(),
+            Source::Simulated(clock) => clock.now().0 / 1_000,
+        }
     }
 
     /// Returns random bits for a run that replays; `None` if the operating system provides them.
     #[must_use]
     pub fn random(&self) -> Option<u128> {
-        self.0.as_ref().map(|clock| clock.random())
+        match &self.0 {
+            Source::System => None,
+            Source::Test(clock) => Some(clock.random()),
+            Source::Simulated(clock) => Some(clock.random()),
+        }
     }
 
     /// Returns the future that ends at `at`, by the timers of `system` unless a test moves the clock.
@@ -65,14 +111,15 @@ impl Clock {
         system: impl FnOnce(Timestamp) -> T,
     ) -> T {
         match &self.0 {
-            Some(clock) => T::from(VirtualClock::sleep_until(clock, at)),
-            None => system(at),
+            Source::System => system(at),
+            Source::Test(clock) => T::from(VirtualClock::sleep_until(clock, at)),
+            Source::Simulated(clock) => T::from(clock.sleep_until(at)),
         }
     }
 
     /// Blocks the thread until the notification, and not beyond `deadline`.
     pub fn wait(&self, notified: EventListener, deadline: Timestamp) {
-        match &self.0 {
+        match self.of_test_kit() {
             Some(clock) => participant::wait(clock, notified, deadline),
             None => super::wait(notified, deadline),
         }
@@ -80,7 +127,7 @@ impl Clock {
 
     /// Lets the background tasks run that were woken, if a test moves the clock. Call it without any lock.
     pub fn run_background(&self) {
-        if let Some(clock) = &self.0 {
+        if let Some(clock) = self.of_test_kit() {
             clock.wait_for_background();
         }
     }
@@ -103,8 +150,15 @@ impl Clock {
         self.activity(false, |_| ())
     }
 
+    const fn of_test_kit(&self) -> Option<&Arc<VirtualClock>> {
+        match &self.0 {
+            Source::Test(clock) => Some(clock),
+            Source::System | Source::Simulated(_) => None,
+        }
+    }
+
     fn activity(&self, is_background: bool, begin: impl FnOnce(&Participant)) -> Activity {
-        Activity(self.0.as_ref().map(|clock| {
+        Activity(self.of_test_kit().map(|clock| {
             let participant = Participant::new(Arc::clone(clock), is_background);
             begin(&participant);
             participant

@@ -24,6 +24,8 @@ use std::{
 use clock_system as clock;
 use event_listener::{EventListener, Listener};
 
+#[cfg(feature = "test-util")]
+pub use self::clock::SimulatedClock;
 pub use self::{
     clock::{Activity, Clock},
     grants::Grants,

@@ -22,6 +22,8 @@ pub(crate) mod scoped_default;
 pub(crate) mod scoped_default_noop;
 #[cfg(feature = "sentinel")]
 mod sentinel;
+#[cfg(feature = "test-util")]
+pub(crate) mod simulated;
 
 use std::{fmt, sync::Arc, time::Duration};
 

@@ -38,3 +38,5 @@ pub use tairlock_core::testing::{Entry, Fault, HeldElsewhere, Outcome, TestServe
 
 pub use self::store::TestStore;
 pub use crate::client::scoped_default::{DefaultGuard, WithDefault, set_default, with_default};
+#[doc(hidden)]
+pub use crate::client::simulated::__simulated_client;

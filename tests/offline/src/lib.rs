@@ -6,3 +6,5 @@ pub mod random;
 pub mod seeds;
 #[cfg(feature = "simulations")]
 pub mod sim;
+#[cfg(feature = "simulations")]
+pub mod world;

@@ -4,6 +4,7 @@
 //! its listener.
 
 mod executor;
+mod network;
 mod scenarios;
 mod seeded;
 mod world;

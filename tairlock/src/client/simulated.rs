@@ -1,0 +1,26 @@
+//! The way into a client for this project's own simulation.
+
+use std::sync::Arc;
+
+use tairlock_core::{
+    driver::{Io, backend::Backend},
+    time::Clock,
+};
+
+use super::Client;
+use crate::{ClientBuilder, ConfigError, driver::ClientCore};
+
+/// Returns a client with the options of `builder`, whose tasks, time and network are the caller's. Exempt from semantic
+/// versioning.
+///
+/// # Errors
+/// That of an option.
+pub fn __simulated_client(
+    mut builder: ClientBuilder,
+    io: Arc<dyn Io>,
+    clock: Clock,
+    backend: Arc<dyn Backend>,
+) -> Result<Client, ConfigError> {
+    builder.config.clock = clock;
+    Ok(Client(Arc::new(ClientCore::new(io, backend, builder.config.validate()?))))
+}
