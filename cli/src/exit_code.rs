@@ -2,9 +2,9 @@
 
 /// The doctor has found a warning or worse.
 pub(crate) const UNSOUND: u8 = 1;
-/// `get` has found no value, or `resolve` no unknown outcome.
+/// `get` has found no value, or `resolve` or `forget --run` no such unknown outcome.
 pub(crate) const NOT_THERE: u8 = 1;
-/// An earlier run under `--once` has not recorded its end.
+/// A run of work under `once` has not recorded its end.
 pub(crate) const UNKNOWN: u8 = 122;
 /// The lock was lost, and the command was ended.
 pub(crate) const LOST: u8 = 123;

@@ -25,6 +25,7 @@ pub mod op;
 pub mod options;
 mod process;
 pub mod proto;
+pub mod scope;
 pub mod sync;
 pub mod telemetry;
 #[cfg(feature = "test-util")]

@@ -51,11 +51,11 @@
 //! use tairlock_sync::{Client, optimistic_retry};
 //!
 //! #[optimistic_retry(key = "stock:{sku}", default = 10)]
-//! fn reserve(#[value] left: &mut u32, sku: &str, quantity: u32) -> Result<u32, tairlock_sync::Error> {
-//!     *left -= quantity; // retried on a fresh copy if another client was faster
+//! fn reserve(#[value] left: &mut u32, sku: &str, quantity: u32) -> Result<u32, Box<dyn std::error::Error>> {
+//!     *left = left.checked_sub(quantity).ok_or("sold out")?; // retried on a fresh copy if another client was faster
 //!     Ok(*left)
 //! }
-//! # fn main() -> Result<(), tairlock_sync::Error> {
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # tairlock_sync::set_default(Client::in_memory())?;
 //! assert_eq!(reserve("sku-1", 3)?, 7);
 //! # Ok(()) }
@@ -64,12 +64,12 @@
 //! The same update without the attribute:
 //!
 //! ```
-//! # fn main() -> Result<(), tairlock_sync::Error> {
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let client = tairlock_sync::Client::in_memory();
 //! let stock = client.versioned::<u32>("stock:sku-1").default(10); // JSON; .text() .bytes() .integer()
 //! let left = stock.update(|left| {
-//!     *left -= 3; // retried on a fresh copy if another client was faster
-//!     Ok::<_, tairlock_sync::Error>(*left)
+//!     *left = left.checked_sub(3).ok_or("sold out")?; // retried on a fresh copy if another client was faster
+//!     Ok::<_, Box<dyn std::error::Error>>(*left)
 //! })?;
 //! assert_eq!(left, 7);
 //! # Ok(()) }

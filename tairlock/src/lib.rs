@@ -50,11 +50,11 @@
 //! use tairlock::{Client, optimistic_retry};
 //!
 //! #[optimistic_retry(key = "stock:{sku}", default = 10)]
-//! async fn reserve(#[value] left: &mut u32, sku: &str, quantity: u32) -> Result<u32, tairlock::Error> {
-//!     *left -= quantity; // retried on a fresh copy if another client was faster
+//! async fn reserve(#[value] left: &mut u32, sku: &str, quantity: u32) -> Result<u32, Box<dyn std::error::Error>> {
+//!     *left = left.checked_sub(quantity).ok_or("sold out")?; // retried on a fresh copy if another client was faster
 //!     Ok(*left)
 //! }
-//! # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
+//! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # tairlock::set_default(Client::in_memory())?;
 //! assert_eq!(reserve("sku-1", 3).await?, 7);
 //! # Ok(()) }
@@ -63,12 +63,12 @@
 //! The same update without the attribute:
 //!
 //! ```
-//! # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
+//! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let client = tairlock::Client::in_memory();
 //! let stock = client.versioned::<u32>("stock:sku-1").default(10); // JSON; .text() .bytes() .integer()
 //! let left = stock.update(|left| {
-//!     *left -= 3; // retried on a fresh copy if another client was faster
-//!     Ok::<_, tairlock::Error>(*left)
+//!     *left = left.checked_sub(3).ok_or("sold out")?; // retried on a fresh copy if another client was faster
+//!     Ok::<_, Box<dyn std::error::Error>>(*left)
 //! });
 //! assert_eq!(left.await?, 7);
 //! # Ok(()) }

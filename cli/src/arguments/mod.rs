@@ -18,8 +18,8 @@ use time::duration;
 /// The exit codes, as the help and the man page list them.
 const EXIT_CODES: &str = "Exit codes:
     0  done; for `run`, the command's own exit code instead
-    1  `doctor` has found a warning or worse, `get` no value, or `resolve` no unknown outcome
-  122  `run --once`: the outcome of an earlier run is unknown
+    1  `doctor` has found a warning or worse, `get` no value, or `resolve` or `forget --run` no such unknown outcome
+  122  `run --once`: the outcome of an earlier run is unknown; `resolve`, `forget`: that of a run which was just in progress
   123  `run`: the lock was lost, and the command was ended
   124  `run`, `forget`, `resolve`: the lock was not free in time
   125  tairlock itself failed: wrong arguments, or a server that cannot be reached
@@ -301,6 +301,13 @@ pub(crate) struct ReleaseArguments {
     pub(crate) yes: bool,
 }
 
+/// Parses the id of a run.
+fn run_id(text: &str) -> Result<String, &'static str> {
+    let id = text.trim().to_ascii_lowercase();
+    let is_id = id.len() == 16 && id.bytes().all(|digit| digit.is_ascii_hexdigit());
+    is_id.then_some(id).ok_or("the id of a run has 16 hexadecimal digits; `tairlock ls --unknown` shows it in the column RUN")
+}
+
 /// The arguments of `forget`.
 #[derive(Args, Debug)]
 pub(crate) struct ForgetArguments {
@@ -308,13 +315,17 @@ pub(crate) struct ForgetArguments {
     #[arg(required = true, value_name = "KEY")]
     pub(crate) keys: Vec<OsString>,
 
-    /// How long to wait for a run in progress, whose result is then forgotten.
+    /// How long to wait for the lock, which a run or a retrying caller may hold.
     #[arg(long, short, value_name = "TIME", default_value = "0", value_parser = duration)]
     pub(crate) wait: Duration,
 
     /// Removes only unknown outcomes, and keeps results.
     #[arg(long)]
     pub(crate) unknown: bool,
+
+    /// Removes only the unknown outcome of the run with this id, as `ls --unknown` shows it.
+    #[arg(long, value_name = "ID", value_parser = run_id)]
+    pub(crate) run: Option<String>,
 }
 
 /// The arguments of `resolve`.
@@ -326,6 +337,10 @@ pub(crate) struct ResolveArguments {
     /// What the function would have returned in its `Ok`, as JSON. That is `null` for `()` and for `run --once`.
     #[arg(required_unless_present = "file", allow_negative_numbers = true)]
     pub(crate) result: Option<OsString>,
+
+    /// Resolves only the run with this id, as `ls --unknown` shows it.
+    #[arg(long, value_name = "ID", value_parser = run_id)]
+    pub(crate) run: Option<String>,
 
     /// Reads the result from this file.
     #[arg(long, value_name = "FILE", conflicts_with = "result")]

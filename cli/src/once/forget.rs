@@ -3,14 +3,15 @@
 use std::process::ExitCode;
 
 use serde::Serialize;
-use tairlock::Codec;
+use tairlock::{Client, Codec};
 
-use super::report_in_progress;
+use super::{Found, explain_other_run, report_in_progress, settle};
 use crate::{
     arguments::{ForgetArguments, TargetArguments},
     deployment::connect,
+    exit_code,
     keys::{explain_missing, look_up},
-    output::{OnceState, OnceSummary, key_field, print, print_json, shown},
+    output::{OnceSummary, key_field, print, print_json, shown},
 };
 
 /// What became of a key, as JSON.
@@ -29,37 +30,58 @@ pub(crate) async fn forget(
     target: &TargetArguments,
     json: bool,
 ) -> anyhow::Result<ExitCode> {
+    let id = arguments.run.as_deref();
+    anyhow::ensure!(
+        id.is_none() || arguments.keys.len() == 1,
+        "--run names one run; pass only its key"
+    );
     let client = connect(target).await?;
-    let removes = |once: &OnceSummary| !arguments.unknown || once.state == OnceState::Unknown;
+    let code = forget_each(&client, arguments, target, json).await;
+    client.close().await;
+    code
+}
+
+async fn forget_each(
+    client: &Client,
+    arguments: &ForgetArguments,
+    target: &TargetArguments,
+    json: bool,
+) -> anyhow::Result<ExitCode> {
+    let id = arguments.run.as_deref();
     let forget = async |key: &[u8]| {
-        let once = client.once_with(key, Codec::BYTES).wait(arguments.wait);
-        let found = once.forget_if(|bytes| removes(&OnceSummary::of_locked(key, bytes))).await?;
-        Ok(found.map(|bytes| OnceSummary::of_locked(key, &bytes)))
+        let work = client.once_with(key, Codec::BYTES).wait(arguments.wait);
+        if arguments.unknown || id.is_some() {
+            return settle(&work, id, None).await;
+        }
+        let found = work.forget_if(|_| true).await?;
+        Ok(found.map(|bytes| Found { once: OnceSummary::of_locked(key, &bytes), is_changed: true }))
     };
     let mut code = ExitCode::SUCCESS;
     for typed in &arguments.keys {
         let (key, found) = look_up(typed, &forget).await;
-        let name = shown(&key);
-        match found {
-            Ok(once) if json => {
-                let forgotten = once.as_ref().is_some_and(removes);
-                print_json(&Record { key: key_field(&key), forgotten, once })?;
+        let found = match found {
+            Ok(found) => found,
+            Err(error) => {
+                code = report_in_progress(&key, error, json)?;
+                continue;
             }
-            Ok(Some(once)) if removes(&once) => {
+        };
+        explain_other_run(found.as_ref(), id);
+        let (name, forgotten) = (shown(&key), found.as_ref().is_some_and(|it| it.is_changed));
+        if id.is_some() && !forgotten {
+            code = ExitCode::from(exit_code::NOT_THERE);
+        }
+        match found.map(|it| it.once) {
+            once if json => print_json(&Record { key: key_field(&key), forgotten, once })?,
+            Some(once) if forgotten => {
                 print(&format!("{name}: forgotten, was {}\n", once.sentence()))?
             }
-            Ok(Some(once)) => print(&format!("{name}: kept, is {}\n", once.sentence()))?,
-            Ok(None) => {
+            Some(once) => print(&format!("{name}: kept, is {}\n", once.sentence()))?,
+            None => {
                 print(&format!("{name}: nothing was stored\n"))?;
                 explain_missing("forget", &key, &target.prefix);
             }
-            Err(error) if error.is_busy() => code = report_in_progress(&key, json),
-            Err(error) => {
-                client.close().await;
-                return Err(error.into());
-            }
         }
     }
-    client.close().await;
     Ok(code)
 }

@@ -6,7 +6,7 @@ use anyhow::{Context as _, bail};
 use serde::{Serialize, de::IgnoredAny};
 use tairlock::{Codec, Expiry, Once};
 
-use super::{read, report_in_progress};
+use super::{explain_other_run, report_in_progress, settle};
 use crate::{
     arguments::{ResolveArguments, TargetArguments},
     deployment::connect,
@@ -32,21 +32,21 @@ pub(crate) async fn resolve(
 ) -> anyhow::Result<ExitCode> {
     let result = result(arguments)?;
     let client = connect(target).await?;
-    let (key, before) = look_up(&arguments.key, async |key| read(&client, key).await).await;
-    let before = before?;
-    let work = client.once_with(&key, Codec::BYTES).wait(arguments.wait);
-    let keep = arguments.keep.map(|keep| keep.min(Expiry::LONGEST));
-    let outcome = match keep.into_iter().fold(work, Once::keep).resolve(&result).await {
-        Ok(true) => Ok((true, before)),
-        // A run may have ended during the wait for its lock.
-        Ok(false) => read(&client, &key).await.map(|now| (false, now)),
-        Err(error) => Err(error),
+    let (id, keep) =
+        (arguments.run.as_deref(), arguments.keep.map(|keep| keep.min(Expiry::LONGEST)));
+    let resolve = async |key: &[u8]| {
+        let work = client.once_with(key, Codec::BYTES).wait(arguments.wait);
+        settle(&keep.into_iter().fold(work, Once::keep), id, Some(&result)).await
     };
+    let (key, found) = look_up(&arguments.key, resolve).await;
     client.close().await;
-    let (resolved, once) = match outcome {
-        Err(error) if error.is_busy() => return Ok(report_in_progress(&key, json)),
-        outcome => outcome?,
+    let found = match found {
+        Ok(found) => found,
+        Err(error) => return Ok(report_in_progress(&key, error, json)?),
     };
+    explain_other_run(found.as_ref(), id);
+    let (resolved, once) =
+        (found.as_ref().is_some_and(|it| it.is_changed), found.map(|it| it.once));
     let name = shown(&key);
     match once {
         once if json => print_json(&Record { key: key_field(&key), resolved, once })?,

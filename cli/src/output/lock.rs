@@ -6,7 +6,7 @@ use serde::Serialize;
 use tairlock::{Holder, LockKind, LockSnapshot, Waiter};
 
 use super::{
-    once::OnceSummary,
+    once::{OnceState, OnceSummary},
     table::Table,
     text::{duration, key_field, millis, shown, timestamp},
 };
@@ -211,6 +211,9 @@ impl LockRecord {
             }
             if let Some(once) = &lock.once {
                 table.add_line(&format!("  once: {}", once.sentence()));
+                if let (OnceState::Unknown, Some(id)) = (once.state, &once.run) {
+                    table.add_line(&format!("  run: {id}"));
+                }
             }
         }
         table

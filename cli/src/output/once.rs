@@ -32,10 +32,12 @@ impl From<OnceState> for &str {
     }
 }
 
-/// What a record says about its run. A record of release 0.1.2 has only a state and a result.
+/// What a record says about its run. A record of release 0.1.2 has only a state, an id and a result.
 #[derive(Debug, Serialize)]
 pub(crate) struct OnceSummary {
     pub(crate) state: OnceState,
+    /// The id of the run, for `--run`.
+    pub(crate) run: Option<String>,
     /// The name of the function. `run --once` stores none, so that a program can share its key.
     pub(crate) name: Option<String>,
     holder: Option<String>,
@@ -50,6 +52,7 @@ impl OnceSummary {
     fn new(state: OnceState, run: Option<&OnceRun>, result: Option<&[u8]>) -> Self {
         Self {
             state,
+            run: run.and_then(OnceRun::id),
             name: run.and_then(OnceRun::name).map(str::to_owned),
             holder: run.and_then(OnceRun::holder).map(str::to_owned),
             since: run.and_then(OnceRun::began).and_then(timestamp),
@@ -114,11 +117,11 @@ impl OnceSummary {
 
     /// Returns a table with a row for each key.
     pub(crate) fn table(records: &[(&[u8], Self)]) -> Table {
-        let mut table = Table::new(["KEY", "STATE", "FUNCTION", "HOLDER", "SINCE"]);
+        let mut table = Table::new(["KEY", "STATE", "FUNCTION", "HOLDER", "SINCE", "RUN"]);
         for (key, once) in records {
-            let [name, holder, since] = [&once.name, &once.holder, &once.since]
+            let [name, holder, since, run] = [&once.name, &once.holder, &once.since, &once.run]
                 .map(|text| text.as_ref().map_or_else(|| "-".to_owned(), shown));
-            table.add([shown(key), <&str>::from(once.state).to_owned(), name, holder, since]);
+            table.add([shown(key), <&str>::from(once.state).to_owned(), name, holder, since, run]);
         }
         table
     }

@@ -149,7 +149,7 @@ async fn run_locked(
         Err(Error::OutcomeUnknown { .. }) => {
             let work = turn::describe(arguments, client).await;
             report(&format!(
-                "the outcome of {work} is unknown, because that run was interrupted; if it did its work, record that with \
+                "the outcome of {work} is unknown, because that run was interrupted or failed midway; if it did its work, record that with \
                  `tairlock resolve`, and otherwise use `tairlock forget --unknown` or pass --rerun-unknown"
             ));
             return Ok(Record::new(arguments, "unknown", exit_code::UNKNOWN, waited));

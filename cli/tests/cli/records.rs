@@ -4,7 +4,7 @@ use std::{fs, time::Duration};
 
 use serde_json::{Value, json};
 use tairlock::{Client, Codec, Error};
-use tairlock_tests::{HANG_TIMEOUT, server::Server};
+use tairlock_tests::{HANG_TIMEOUT, real_time::wait_until, server::Server};
 
 use crate::fixtures::{Cli, server};
 
@@ -204,4 +204,50 @@ fn user_who_may_not_read_records_still_sees_locks() {
     assert!(shown.code == Some(0) && shown.stderr.contains("only the lock is shown"), "{shown:?}");
     assert_eq!(cli.output(&["ls"]).code, Some(0));
     assert_eq!(cli.output(&["ls", "--unknown"]).code, Some(125), "an empty list would be wrong");
+}
+
+/// The second of two operators removed the record of a retry that had charged the card.
+#[test]
+fn named_run_is_the_only_one_that_is_settled() {
+    let (server, cli) = server();
+    store(&server, "order", "begun 00000000000000a1\n");
+    assert!(cli.output(&["ls", "--unknown"]).stdout.ends_with(" 00000000000000a1\n"));
+    let forget = ["forget", "order", "--run", "00000000000000A1"];
+    assert_eq!(cli.output(&forget).code, Some(0));
+    assert!(pay(&server, "order").is_err());
+    let shown = cli.output(&["inspect", "order", "--json"]).json();
+    let retry = shown[0]["once"]["run"].as_str().expect("an id");
+    assert!(cli.output(&["inspect", "order"]).stdout.contains(&format!("\n  run: {retry}\n")));
+    for late in [&forget[..], &["resolve", "order", "1", "--run", forget[3]]] {
+        let refused = cli.output(late);
+        assert!(refused.code == Some(1) && refused.stderr.contains(retry), "{refused:?}");
+    }
+    for wrong in
+        [&["forget", "order", "--run", "a1"][..], &["forget", "order", "b", "--run", retry]]
+    {
+        assert_eq!(cli.output(wrong).code, Some(125));
+    }
+    assert_eq!(cli.output(&["resolve", "order", "\"ch_1\"", "--run", retry]).code, Some(0));
+    assert_eq!(pay(&server, "order").expect("the receipt"), "ch_1");
+}
+
+/// Both commands waited for the run, and then settled an outcome that nobody had examined.
+#[test]
+fn run_that_ends_unknown_during_the_wait_is_refused() {
+    let (server, cli) = server();
+    let mut admin = server.cli();
+    for command in [&["forget", "--unknown", "order"][..], &["resolve", "order", "null"]] {
+        store(&server, "order", "begun 01\n");
+        redis::cmd("SET").arg(&["order", "holder", "EX", "3600"]).exec(&mut admin).expect("SET");
+        let refused = std::thread::scope(|scope| {
+            let waiting = scope.spawn(|| cli.output(&[command, &["--wait", "1h"]].concat()));
+            wait_until("the command waits", || {
+                cli.output(&["inspect", "order", "--json"]).json()[0]["waiters"] != json!(0)
+            });
+            assert_eq!(cli.output(&["release", "--force", "order"]).code, Some(0));
+            waiting.join().expect("its output")
+        });
+        assert!(refused.code == Some(122) && refused.stderr.contains("--run"), "{refused:?}");
+        assert_eq!(states(&cli, &["inspect", "order"]), json!([["order", "unknown"]]));
+    }
 }

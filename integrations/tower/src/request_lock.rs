@@ -3,7 +3,7 @@
 use std::{fmt, ops::Deref};
 
 use tairlock::{
-    __private::{release_checked, run_held},
+    __private::{gate, release_checked, report, run_held},
     Client, Error, Lease, LockGuard, LossReason,
 };
 
@@ -89,9 +89,14 @@ impl<K> RequestLock<K> {
         self,
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        let output = run_held(&self.guard, true, work).await??;
-        release_checked(self.guard).await?;
-        Ok(output)
+        gate(async {
+            let output = run_held(&self.guard, true, work).await?;
+            if output.is_ok() {
+                release_checked(self.guard).await?;
+            }
+            Ok(output)
+        })
+        .await?
     }
 
     /// Releases the lock, and waits until it is free.
@@ -102,7 +107,7 @@ impl<K> RequestLock<K> {
     /// # Cancel safety
     /// Dropping the future continues the release in the background.
     pub async fn release(self) -> Result<(), Error> {
-        release_checked(self.guard).await
+        report(release_checked(self.guard).await)
     }
 }
 

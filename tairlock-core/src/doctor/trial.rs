@@ -8,7 +8,6 @@ use std::{collections::VecDeque, time::Duration};
 use super::{Examination, Finding, LOCKS, NOT_EXAMINED, Report, Served, Severity};
 use crate::{
     BackendError, BackendErrorKind, Confirm, Expiry, Key, Permits, Token, Ttl,
-    client::state::ClientState,
     key::slot::{fence_key, slot},
     lease::fence::FenceRetention,
     op::{EnterMode, Op, QueueEntry, Renewal, Response},
@@ -47,13 +46,16 @@ enum Kind {
 }
 
 impl Trial {
-    /// Begins the trial of the client with `state`, whose findings are added to those of the `examination` of its settings.
+    /// Begins the trial of a client, whose findings are added to those of the `examination` of its settings.
+    ///
+    /// `plan` returns a new key with the given hash tag, and two new tokens. `confirm` and `timeout` are the client's.
     ///
     /// # Errors
     /// [`crate::Error::Config`] if the client's prefix leaves no room for a key.
     pub fn new(
         examination: Examination,
-        state: &ClientState,
+        plan: impl Fn(&str) -> Result<(Key, [Token; 2]), crate::Error>,
+        (confirm, timeout): (Option<Confirm>, Duration),
         is_quorum: bool,
     ) -> Result<Self, crate::Error> {
         let Examination { report, served } = examination;
@@ -66,8 +68,8 @@ impl Trial {
             }
             _ => return Ok(Self { report, features: VecDeque::new() }),
         };
-        let plan = || Plan::new(state, &tag);
-        let mut features = vec![plan()?.lock(state.confirm, state.timeouts.response, is_quorum)];
+        let plan = || plan(&tag).map(|(key, [token, other])| Plan { key, token, other });
+        let mut features = vec![plan()?.lock(confirm, timeout, is_quorum)];
         if !is_quorum {
             features.extend([
                 plan()?.inspection(),
@@ -208,12 +210,6 @@ struct Plan {
 impl Plan {
     const TTL: Ttl = Ttl::DEFAULT;
 
-    fn new(state: &ClientState, tag: &str) -> Result<Self, crate::Error> {
-        let key =
-            state.key(format!("tairlock:probe:{tag}{:016x}", state.next_seed()).as_bytes())?;
-        Ok(Self { key, token: state.next_token(None), other: state.next_token(None) })
-    }
-
     fn lock(self, confirm: Option<Confirm>, timeout: Duration, is_quorum: bool) -> Feature {
         let longest = confirm.map_or(Duration::ZERO, Confirm::effective_timeout);
         let ttl = Ttl::new(longest.saturating_mul(3)).map_or(Self::TTL, |ttl| ttl.max(Self::TTL));
@@ -351,15 +347,19 @@ const fn is_missing(response: &Response) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{client::config::ClientOptions, memory::Store, time::Timestamp};
+    use crate::{memory::Store, time::Timestamp};
 
     /// Returns the worst finding on a server that gives `instead` of "busy" for locks with permits, or for plain ones.
     fn worst(has_permits: bool, instead: &Result<Response, BackendError>) -> Option<Severity> {
-        let state = ClientState::new(ClientOptions::default(), 7);
+        let count = std::cell::Cell::new(0);
+        let name = || format!("{}", count.replace(count.get() + 1));
+        let plan = |_: &str| Ok((Key::new(name())?, [(); 2].map(|()| Token::from_bytes(name()))));
         let examination =
             Examination { report: Report::new("a:6379", Vec::new()), served: Served::All };
-        let (mut trial, mut store) =
-            (Trial::new(examination, &state, false).unwrap(), Store::new());
+        let (mut trial, mut store) = (
+            Trial::new(examination, plan, (None, Duration::from_secs(1)), false).unwrap(),
+            Store::new(),
+        );
         while let Some(op) = trial.next_op() {
             let reply = store.apply(&op, Timestamp::from_nanos(1 << 40));
             let is_affected = matches!(&op, Op::Acquire { token, .. } if token.permits().is_some() == has_permits);

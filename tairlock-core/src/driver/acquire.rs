@@ -23,10 +23,10 @@ use crate::{
     BackendError, Error, Key, Operation, Ttl,
     client::state::ClientState,
     lease::set::LockSet,
-    macro_support::reentrancy::find_reentrant,
     op::{Op, Response},
     options::LockOptions,
     proto::{Acquire, AcquireOutcome, Channel, OrphanedToken, Together},
+    scope::reentrancy::find_reentrant,
     telemetry::{AcquireTelemetry, WaiterGauge, log_outage, misuse::log_waited_for_own_guard},
 };
 

@@ -23,10 +23,10 @@ use super::{
 use crate::{
     BackendError, Error, Token, WaitMode,
     client::{config::ClientOptions, invalidations::no_listener, state::ClientState},
-    macro_support::reentrancy::is_inside_body,
     op::{Op, Response},
     options::LockOptions,
     proto::{SingleRequest, StateMachine, callers::QueueSupport},
+    scope::reentrancy::is_inside_body,
 };
 
 /// The state of a client, with its backend and its driver. Its locks, guards and values share it.
@@ -113,7 +113,8 @@ impl ClientCore {
         (!self.state.is_draining()).then(|| self.workload.add_update())
     }
 
-    /// Stops taking new work, waits for the rest for at most `grace`, and closes. Returns whether everything ended in time.
+    /// Stops taking new work, waits for the rest for at most `grace`, and closes. Returns whether everything ended in time, and
+    /// every known end of a run was recorded.
     pub async fn shutdown(&self, grace: Duration) -> bool {
         self.state.begin_draining();
         self.draining.notify(usize::MAX);
@@ -121,7 +122,7 @@ impl ClientCore {
         // One activity, so that a test's clock does not move between the two waits.
         Tracked::new(&self.state.clock, async {
             let was_drained = self.wait_until(grace, || self.workload.is_empty()).await;
-            self.close().await && was_drained
+            self.close().await && was_drained && !self.workload.has_given_up()
         })
         .await
     }

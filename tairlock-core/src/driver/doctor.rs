@@ -53,7 +53,18 @@ async fn examine(client: &ClientCore, server: &dyn Backend) -> Result<Examinatio
 }
 
 async fn try_features(client: &ClientCore, examination: Examination) -> Result<Report, Error> {
-    let mut trial = Trial::new(examination, &client.state, client.is_quorum())?;
+    let state = &client.state;
+    let plan = |tag: &str| {
+        let key =
+            state.key(format!("tairlock:probe:{tag}{:016x}", state.next_seed()).as_bytes())?;
+        Ok((key, [state.next_token(None), state.next_token(None)]))
+    };
+    let mut trial = Trial::new(
+        examination,
+        plan,
+        (state.confirm, state.timeouts.response),
+        client.is_quorum(),
+    )?;
     while let Some(op) = trial.next_op() {
         trial.on_reply(client.request(op, true).await?);
     }

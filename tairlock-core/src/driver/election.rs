@@ -25,7 +25,7 @@ use crate::{
     op::{Op, Response},
     options::LockOptions,
     proto::{Channel, Event, LeaderWatch, StateMachine, callers::KeyObserver},
-    telemetry::record_rejected,
+    telemetry::{log_outage, record_rejected},
 };
 
 /// Waits until the candidate with `options` leads, also during an outage.
@@ -62,6 +62,9 @@ async fn win(client: &Arc<ClientCore>, options: LockOptions) -> Result<Guard, Er
             Ok(guard) => return Ok(guard),
             Err(error) => candidacy.retry_at(error, clock.now())?,
         };
+        if let Some(error) = candidacy.take_outage() {
+            log_outage(&options.key, &error);
+        }
         Tracked::new(clock, client.io.sleep_until_on(clock, retry_at)).await;
     }
 }

@@ -11,12 +11,12 @@ use super::{
 use crate::{
     ConfigError, Error, Lease, LeaseState, Operation, ReleaseOutcome, Ttl,
     lease::{detached::DetachedLease, downgrade, outcome::shared_outcome},
-    macro_support::reentrancy::HeldLease,
     options::LockOptions,
     proto::{
         DropStreak, Event, Grant, LeaseHandle, Release, ReleaseBatch, ReleaseReply, StateMachine,
         Step, callers::Ticket,
     },
+    scope::reentrancy::HeldLease,
     telemetry::LeaseTelemetry,
     time::Clock,
 };

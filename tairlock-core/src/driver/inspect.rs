@@ -52,7 +52,8 @@ pub async fn waiters(client: &ClientCore, key: Key) -> Result<u64, Error> {
 /// As `Semaphore::resize`.
 pub async fn resize(client: &ClientCore, options: &LockOptions, permits: u32) -> Result<(), Error> {
     let op = Op::Resize { key: options.key.clone(), permits };
-    on_resized(options, client.request(op, true).await?)
+    // After a second attempt had succeeded, the first could still undo the next resize.
+    on_resized(options, client.request(op, false).await?)
 }
 
 /// Releases the lock `key` of `holder` alone, and returns whether it still held it.

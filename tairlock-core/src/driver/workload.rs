@@ -13,6 +13,8 @@ pub(super) struct Workload {
     guards: AtomicUsize,
     updates: AtomicUsize,
     pending: AtomicUsize,
+    /// Whether the client has ever given up a record that it owed the server.
+    has_given_up: AtomicBool,
     /// Whether anybody has listened. Until then, the end of a guard does not take the event's mutex.
     is_awaited: AtomicBool,
     progress: Event,
@@ -50,6 +52,10 @@ impl Workload {
         PendingWork(Arc::clone(self))
     }
 
+    pub(super) fn has_given_up(&self) -> bool {
+        self.has_given_up.load(SeqCst)
+    }
+
     pub(super) fn has_pending(&self) -> bool {
         self.pending.load(SeqCst) > 0
     }
@@ -71,6 +77,13 @@ impl Workload {
         if count.fetch_sub(1, SeqCst) == 1 {
             self.notify();
         }
+    }
+}
+
+impl PendingWork {
+    /// Declares that the work will never reach the server, so that `shutdown` reports it.
+    pub(super) fn give_up(&self) {
+        self.0.has_given_up.store(true, SeqCst);
     }
 }
 

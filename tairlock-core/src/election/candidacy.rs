@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{
-    BackendErrorKind, Error, options::LockOptions, telemetry::log_outage, time::Timestamp,
-};
+use crate::{BackendErrorKind, Error, options::LockOptions, time::Timestamp};
 
 /// The pause between two acquires.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -22,13 +20,14 @@ pub struct Candidacy {
     options: LockOptions,
     began: Timestamp,
     failed_at: Option<Timestamp>,
+    outage: Option<Error>,
 }
 
 impl Candidacy {
     /// Begins a campaign with `options`.
     #[must_use]
     pub const fn new(options: LockOptions, now: Timestamp) -> Self {
-        Self { options, began: now, failed_at: None }
+        Self { options, began: now, failed_at: None, outage: None }
     }
 
     /// Returns the options of the next acquire, with the rest of the wait.
@@ -63,9 +62,14 @@ impl Candidacy {
             return Err(error);
         }
         if self.failed_at.replace(now).is_none_or(|last| now.since(last) > QUIET) {
-            log_outage(&self.options.key, &error);
+            self.outage = Some(error);
         }
         Ok(now + PAUSE)
+    }
+
+    /// Returns the first error of an outage once, for the log.
+    pub const fn take_outage(&mut self) -> Option<Error> {
+        self.outage.take()
     }
 
     fn remaining(&self, now: Timestamp) -> Duration {

@@ -134,7 +134,7 @@ pub enum Error {
     ///
     /// The outcome is ambiguous.
     #[error(
-        "value {key:?} may or may not have been written: the write was not acknowledged ({error}); read the value to decide"
+        "value {key:?} may or may not have been written: the write was not acknowledged ({error}); a read shows if it was, but a late request can still write it"
     )]
     MaybeCommitted {
         /// The value's key.
@@ -143,10 +143,10 @@ pub enum Error {
         error: BackendError,
     },
     /// An earlier run of work under `once` has begun and has not recorded its end, so it may have done the work. The body did
-    /// not run.
+    /// not run. A reconciliation gets this error for a run that was still in progress when it began.
     #[error(
         "the outcome of {key:?} is unknown: an earlier run began, and did not record its end; find out what it did, and call \
-         `resolve` to store its result or `forget_unknown` to allow another run, or pass `rerun_unknown` if the work can be repeated"
+         `resolve_run` to store its result or `forget_run` to allow another run, or pass `rerun_unknown` if the work can be repeated"
     )]
     #[non_exhaustive]
     OutcomeUnknown {

@@ -90,6 +90,6 @@ fn measured_duration_is_shown_in_whole_milliseconds() {
 #[test]
 fn unknown_outcome_recommends_nothing_that_removes_a_success() {
     let text = Error::OutcomeUnknown { key: key() }.to_string();
-    let named = ["`resolve`", "`forget_unknown`", "`forget`"].map(|name| text.contains(name));
+    let named = ["`resolve_run`", "`forget_run`", "`forget`"].map(|name| text.contains(name));
     assert_eq!(named, [true, true, false], "{text}");
 }

@@ -5,8 +5,13 @@
 pub(crate) struct Effects {
     /// Whether the lease is that of a run under `once`.
     pub(crate) is_run: bool,
+    pub(crate) phase: Phase,
     /// Whether a write of a value has committed.
     pub(crate) has_committed: bool,
+    /// The number of writes that may take effect, and whose answer the body has not got.
+    pub(crate) open_writes: usize,
+    /// Whether a call of the library has returned an error.
+    pub(crate) has_failed_call: bool,
     /// Whether the body says that it may have done the work. The body can withdraw this.
     pub(crate) is_marked_by_body: bool,
     /// Whether the library has seen that the work may be done. Nothing withdraws this.
@@ -15,9 +20,31 @@ pub(crate) struct Effects {
     pub(crate) has_fallback_result: bool,
 }
 
+/// The progress of the attributes below `#[run_once]`, which decides what a cancellation records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// No such attribute has reported, so the program's body may be at work.
+    #[default]
+    Direct,
+    /// They wait for a lock or a value, and the program's body has never run.
+    Waiting,
+    /// The program's body has begun.
+    Working,
+    /// The result is there, and only locks are left to release.
+    Releasing,
+    /// The caller has gone during the releases, which continue in the background.
+    Cancelled,
+}
+
 impl Effects {
     /// Returns whether a failure of the body leaves the outcome unknown.
+    ///
+    /// The order of a commit and a failed call does not count. Under `join!`, a reservation fails, the debit commits afterwards, and
+    /// the body returns the reservation's error: if that meant "nothing was done", the next caller would debit again.
     pub(crate) const fn is_unknown(self) -> bool {
-        self.is_marked_by_body || self.is_marked_by_library
+        self.is_marked_by_body
+            || self.is_marked_by_library
+            || self.open_writes > 0
+            || self.has_committed && self.has_failed_call
     }
 }

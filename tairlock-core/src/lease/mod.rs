@@ -3,7 +3,7 @@
 mod closing;
 pub mod detached;
 pub mod downgrade;
-mod effects;
+pub(crate) mod effects;
 pub mod expiry;
 pub mod extension;
 pub mod fence;

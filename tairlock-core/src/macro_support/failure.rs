@@ -4,10 +4,9 @@
 
 use crate::{
     Error,
-    macro_support::{
-        effects::{report_fallback, with_unknown_outcome},
-        output::{FromLockError, SkipOrError, SkipValue},
-    },
+    lease::effects::Phase,
+    macro_support::output::{FromLockError, SkipOrError, SkipValue},
+    scope::effects::{advance, report_fallback, with_unknown_outcome},
     telemetry,
 };
 
@@ -19,6 +18,8 @@ pub struct FailurePolicy<T, O> {
     on_lease_lost: Option<fn(T, Error) -> T>,
     cancels_body: bool,
     is_under_once: bool,
+    /// Whether only releases follow the body, before `#[run_once]` gets the result.
+    ends_run: bool,
 }
 
 /// Returns the lock's error as the function's result.
@@ -32,6 +33,7 @@ pub fn outcome<T: FromLockError>() -> FailurePolicy<T, fn(Error) -> T> {
         on_lease_lost: Some(T::with_lease_lost),
         cancels_body: true,
         is_under_once: false,
+        ends_run: false,
     }
 }
 
@@ -43,6 +45,7 @@ pub const fn or_else<T, O: FnOnce(Error) -> T>(on_error: O) -> FailurePolicy<T, 
         on_lease_lost: None,
         cancels_body: true,
         is_under_once: false,
+        ends_run: false,
     }
 }
 
@@ -58,6 +61,7 @@ pub fn skip<T: SkipOrError>() -> FailurePolicy<T, fn(Error) -> T> {
         on_lease_lost,
         cancels_body: true,
         is_under_once: false,
+        ends_run: false,
     }
 }
 
@@ -69,6 +73,7 @@ pub fn skip_or_else<T: SkipValue, O: FnOnce(Error) -> T>(on_error: O) -> Failure
         on_lease_lost: None,
         cancels_body: true,
         is_under_once: false,
+        ends_run: false,
     }
 }
 
@@ -85,8 +90,28 @@ impl<T, O: FnOnce(Error) -> T> FailurePolicy<T, O> {
     pub fn under_once(mut self) -> Self {
         // An update around the lock makes a policy for each attempt, and only the last attempt counts.
         report_fallback(false);
+        advance(Phase::Direct, Phase::Waiting);
         self.is_under_once = true;
         self
+    }
+
+    /// As [`under_once`](Self::under_once), if no update lies between the two attributes.
+    #[must_use]
+    pub fn ending_once(self) -> Self {
+        Self { ends_run: true, ..self.under_once() }
+    }
+
+    /// Takes the end of the body. Returns whether `#[run_once]` may keep its result, even if the call is dropped during the release.
+    ///
+    /// `is_held` returns whether the lock is still held. A release without a reply proves no more than that.
+    pub fn on_body_end(&self, is_held: impl FnOnce() -> bool) -> bool {
+        self.ends_run && is_held() && advance(Phase::Working, Phase::Releasing).is_some()
+    }
+
+    /// Returns whether `#[run_once]` was dropped during the release, and asks for the result at once.
+    #[must_use]
+    pub fn is_cancelled(&self) -> bool {
+        advance(Phase::Cancelled, Phase::Cancelled) == Some(Phase::Cancelled)
     }
 
     /// Returns whether a body whose lease is lost is dropped at its next await.

@@ -1,12 +1,9 @@
 //! The parts of the attributes that both drivers share.
 
 pub mod conflict;
-pub mod effects;
 pub mod failure;
 pub mod key;
-pub mod nested_update;
 pub mod output;
-pub mod reentrancy;
 pub mod retry;
 pub mod returned;
 pub mod run_once;

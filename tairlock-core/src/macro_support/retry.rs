@@ -3,8 +3,11 @@
 //! The bounds decide which results are failures, how the function returns an error, and how each attempt gets its
 //! arguments.
 
-use super::effects::{report_failure, report_fallback};
-use crate::{Error, IsConflict, Key};
+use crate::{
+    Error, IsConflict, Key,
+    lease::effects::Phase,
+    scope::effects::{advance, report_fallback, reported},
+};
 
 /// A result that can carry the error of an update.
 #[diagnostic::on_unimplemented(
@@ -125,18 +128,18 @@ fn conflict<T: AsConflict>(output: &T) -> Option<Option<Key>> {
 impl<T, O: FnOnce(Error) -> T> RetryPolicy<T, O> {
     /// Declares that `#[run_once]` is above this attribute, and must store no result that the body has not returned.
     #[must_use]
-    pub const fn under_once(mut self) -> Self {
+    pub fn under_once(mut self) -> Self {
+        advance(Phase::Direct, Phase::Waiting);
         self.is_under_once = true;
         self
     }
 
     /// Returns the result of a call whose update failed with `error`.
     pub fn on_error(self, error: Error) -> T {
-        report_failure(&error);
         if self.is_under_once {
             report_fallback(true);
         }
-        (self.on_error)(error)
+        (self.on_error)(reported(error))
     }
 
     /// Returns whether the body failed, in which case nothing is written.

@@ -3,7 +3,7 @@
 //! Each bound is required by one function only, so that the compiler reports a mistake once.
 
 use super::output::SkipValue;
-use crate::{Codec, DefaultCodec, Error, telemetry::log_skipped};
+use crate::{Codec, DefaultCodec, Error, scope::effects::reported, telemetry::log_skipped};
 
 /// A return type whose successes hold a `T`.
 #[diagnostic::on_unimplemented(
@@ -115,7 +115,7 @@ impl<O, T, H: FnOnce(Error) -> O> RunPolicy<O, T, H> {
                 log_skipped(&error);
                 skipped()
             }
-            _ => (self.on_error)(error),
+            _ => (self.on_error)(reported(error)),
         }
     }
 }

@@ -7,8 +7,8 @@ use crate::{
     op::{Claim, Response},
     time::Timestamp,
     value::{
-        Expiry, InitialVersion, MAX_VERSION, NewValue, StoredValue, ValueAction, ValueOp,
-        version_exhausted,
+        Expiry, FIRST_CLOCK_VERSION, InitialVersion, MAX_VERSION, NewValue, StoredValue,
+        ValueAction, ValueOp, version_exhausted,
     },
 };
 
@@ -112,7 +112,7 @@ impl Store {
         match first {
             InitialVersion::Clock => {
                 let micros = now.since(Timestamp::from_nanos(0)).as_micros();
-                u64::try_from(micros).unwrap_or(0).max(self.max_version + 1)
+                (FIRST_CLOCK_VERSION + u64::try_from(micros).unwrap_or(0)).max(self.max_version + 1)
             }
             InitialVersion::Fixed(version) => version,
         }

@@ -38,8 +38,9 @@ impl OnceAttempt {
     /// That is so after [`mark_unknown`](Self::mark_unknown). The library also marks the run when one of these happens in the
     /// body, outside of any task or thread that the body has spawned:
     ///
-    /// - A write ends in [`Error::MaybeCommitted`](crate::Error::MaybeCommitted).
-    /// - A call on a lock, a value or another `once` fails after a write of a value has committed.
+    /// - A write of a value ends in [`Error::MaybeCommitted`](crate::Error::MaybeCommitted), is still unanswered, or is dropped when
+    ///   it can no longer be withdrawn.
+    /// - A write of a value has committed, and a call of the library has returned an error, in either order.
     /// - A function under `#[distributed_lock]` loses its lease.
     /// - A function with `on_cancel = finish` is cancelled, and continues in the background.
     /// - An update with `max_attempts = 1` fails after its body has succeeded.

@@ -28,7 +28,8 @@ impl OnceRecord {
 
     /// Returns the record of a run that begins.
     #[must_use]
-    pub const fn begun(id: u64, run: OnceRun) -> Self {
+    pub const fn begun(id: u64, mut run: OnceRun) -> Self {
+        run.id = Some(id);
         Self { id, run, result: None }
     }
 
@@ -81,7 +82,7 @@ impl OnceRecord {
             _ => return Err("its state is neither `begun` nor `done`".into()),
         };
         let id = u64::from_str_radix(words.next().unwrap_or_default(), 16)?;
-        Ok(Self { id, run: OnceRun::from_words(words), result })
+        Ok(Self { result, ..Self::begun(id, OnceRun::from_words(words)) })
     }
 }
 

@@ -7,9 +7,15 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_enco
 /// A space would end a word, and a line feed would begin the result.
 const RESERVED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
-/// The run that wrote a record of `once`. In a record of release 0.1.2, every part is `None`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The run that wrote a record of `once`. In a record of release 0.1.2, every part but the [`id`](Self::id) is `None`.
+///
+/// Two values are equal if those parts are. Compare the ids to tell runs apart.
+#[derive(Clone, Debug, Default, Eq)]
 pub struct OnceRun {
+    /// A random number that no other run has.
+    pub(crate) id: Option<u64>,
+    /// Whether `status` has found the run in progress.
+    pub(crate) was_running: bool,
     pub(crate) name: Option<String>,
     pub(crate) holder: Option<String>,
     /// The [id](crate::Holder::id) of the run's lease, which tells the run from later holders of the lock.
@@ -21,6 +27,12 @@ pub struct OnceRun {
 }
 
 impl OnceRun {
+    /// Returns 16 hexadecimal digits that identify the run, as `--run` of the command line takes them. Only the default has none.
+    #[must_use]
+    pub fn id(&self) -> Option<String> {
+        self.id.map(|id| format!("{id:016x}"))
+    }
+
     /// Returns the name of the work. Under `#[run_once]`, it defaults to the function's name.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
@@ -84,5 +96,11 @@ impl OnceRun {
             }
         }
         run
+    }
+}
+
+impl PartialEq for OnceRun {
+    fn eq(&self, other: &Self) -> bool {
+        self.to_words() == other.to_words()
     }
 }

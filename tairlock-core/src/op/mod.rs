@@ -22,7 +22,7 @@ pub use response::{KeyState, PermitHolder, PermitHolders, QueuedWaiter, Response
 
 use crate::{
     Confirm, FenceRetention, Key, Lease, Token, Ttl,
-    value::{FencedAction, Transaction, ValueAction, ValueOp},
+    value::{FencedAction, Transaction, ValueAction, ValueOp, is_from_clock},
 };
 
 /// The time by which servers exceed the timeout of an acknowledgement by replicas (measured: up to 100 ms).
@@ -191,15 +191,19 @@ impl Op {
 
     /// Returns whether the operation may be sent again after its reply was lost.
     ///
-    /// A second force release would take the lock from a later holder. A second overwrite would undo later writes of other
-    /// clients. A second create would store again what another client has consumed and removed.
+    /// A second force release would take the lock from a later holder. A second overwrite or resize would undo later ones of other
+    /// clients. A second create would store again what another client has consumed and removed, and so would a second swap of a
+    /// version that the next value of the key has too.
     pub(crate) const fn is_repeatable(&self) -> bool {
         match self {
-            Self::ForceRelease(_) | Self::Fenced(_, FencedAction::Set(_)) => false,
-            Self::Transaction(transaction) => transaction.is_repeatable,
-            Self::Value(ValueOp { action, .. }) => {
-                !matches!(action, ValueAction::Create { .. } | ValueAction::Overwrite { .. })
+            Self::ForceRelease(_) | Self::Resize { .. } | Self::Fenced(_, FencedAction::Set(_)) => {
+                false
             }
+            Self::Transaction(transaction) => transaction.is_repeatable,
+            Self::Value(ValueOp { action, .. }) => match action.expected() {
+                Some(version) => is_from_clock(version),
+                None => matches!(action, ValueAction::Read),
+            },
             _ => true,
         }
     }

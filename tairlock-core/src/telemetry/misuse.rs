@@ -19,3 +19,11 @@ pub fn log_pool_tests_connections() {
         "the pool tests connections without a timeout: a silent server would block calls; build it with `test_on_check_out(false)`"
     );
 }
+
+/// Logs that a cancelled call goes on in a task, while an enclosing call holds the lock `key`.
+pub(crate) fn log_finishing_without_lock(key: &Key) {
+    tracing::warn!(
+        target: "tairlock", %key,
+        "a cancelled call with `on_cancel = finish` goes on without the lock of its caller; put `on_cancel = finish` on the outermost function"
+    );
+}

@@ -38,6 +38,16 @@ impl fmt::Debug for Length<'_> {
 /// The highest version. A value with this version can be read and removed, but not changed.
 pub const MAX_VERSION: u64 = i64::MAX as u64;
 
+/// A time of the year 2005 in microseconds. Every version from a server's clock is above it.
+pub(crate) const FIRST_CLOCK_VERSION: u64 = 1 << 50;
+
+/// Returns whether a value with this version may have begun at the server's time, so that no later value of its key has the version.
+///
+/// A smaller one is that of another program, or of an `initial_version`, which the writer's own options need not show.
+pub(crate) const fn is_from_clock(version: u64) -> bool {
+    version >= FIRST_CLOCK_VERSION
+}
+
 /// A value that was read, with its version.
 ///
 /// A version identifies one content of one key. It strictly increases with every change. It is not used again after

@@ -223,6 +223,7 @@ macro_rules! __versioned_options {
         ///
         /// Defaults to the server's time, which no earlier value of the key had as a version. With a fixed version, a
         /// `compare_and_set` or a `remove` with a version from before a removal can hit a new value. Updates also compare the bytes.
+        /// A write whose reply is lost is then not repeated, so it ends in [`Error::MaybeCommitted`](crate::Error::MaybeCommitted) more often.
         pub fn initial_version(self, version: u64) -> Self {
             self.set(|request| request.initial_version(version))
         }

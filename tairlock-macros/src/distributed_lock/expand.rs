@@ -81,6 +81,9 @@ fn wrap(
     body: TokenStream,
 ) -> TokenStream {
     let span = Span::mixed_site();
+    let krate = &model.locks[0].krate;
+    let begin = model.begins_work.then(|| quote_spanned!(span=> #krate::__private::begin_work();));
+    let body = quote_spanned!(span=> #begin #body);
     let innermost_first = model.locks.iter().enumerate().rev();
     innermost_first.fold(body, |body, (nth, Lock { krate, options, is_repeated })| {
         let private = quote_spanned!(span=> #krate::__private);
@@ -95,7 +98,8 @@ fn wrap(
         let rebound = (*is_repeated && options.lease.is_some())
             .then(|| quote_spanned!(span=> let #lease = #lease;));
         let mut policy = failure_policy(&private, options, output);
-        policy.extend(model.is_under_once.then(|| quote_spanned!(span=> .under_once())));
+        let under_once = Ident::new(if *is_repeated { "under_once" } else { "ending_once" }, span);
+        policy.extend(model.is_under_once.then(|| quote_spanned!(span=> .#under_once())));
         let closure = if let Call::Blocking = call {
             let ty = &output.ty;
             quote_spanned!(span=> #by_value |#lease| -> #ty { #body })

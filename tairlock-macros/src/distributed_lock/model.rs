@@ -38,6 +38,8 @@ pub(crate) struct Model {
     pub(crate) is_handler: bool,
     /// Whether `#[run_once]` is above, and stores the result.
     pub(crate) is_under_once: bool,
+    /// Whether the start of the body is that of the work of `#[run_once]`.
+    pub(crate) begins_work: bool,
 }
 
 /// The lock of one attribute.
@@ -77,6 +79,7 @@ impl Model {
             is_repeated,
             is_outermost,
             is_under_once,
+            begins_work,
             outer_options,
             ..
         } = group;
@@ -119,7 +122,7 @@ impl Model {
             return_future(&mut function.sig, &locks[0].krate, output);
             *returns_future = true;
         }
-        Ok(Self { is_under_once, function, locks, fn_kind, is_handler })
+        Ok(Self { is_under_once, begins_work, function, locks, fn_kind, is_handler })
     }
 }
 

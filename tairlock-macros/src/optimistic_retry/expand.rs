@@ -159,7 +159,8 @@ impl Model {
                 None => quote_spanned!(span=> retry_loop.compute(#body)),
             }
         };
-        quote_spanned!(span=> { #rebound #self_binding #run })
+        let begin = self.begins_work.then(|| quote_spanned!(span=> #private::begin_work();));
+        quote_spanned!(span=> { #begin #rebound #self_binding #run })
     }
 
     /// Returns the expression of the policy: the meaning of the body's results, and of errors.

@@ -52,6 +52,8 @@ pub(crate) struct Model {
     pub(crate) owned_self: Option<SelfValue>,
     /// Whether `#[run_once]` is above, and stores the result.
     pub(crate) is_under_once: bool,
+    /// Whether the start of the body is that of the work of `#[run_once]`.
+    pub(crate) begins_work: bool,
 }
 
 /// The place in the function where the loop is expanded.
@@ -135,6 +137,7 @@ impl Model {
         };
         Ok(Self {
             is_under_once: group.is_under_once,
+            begins_work: group.begins_work,
             function,
             krate,
             options,

@@ -47,6 +47,8 @@ pub(crate) struct AttributeGroup {
     pub(crate) is_outermost: bool,
     /// Whether `#[run_once]` is around the group, and stores its result.
     pub(crate) is_under_once: bool,
+    /// Whether the group is under `#[run_once]` and directly around the program's body, whose start it must report.
+    pub(crate) begins_work: bool,
     /// The options of the attributes around the group. An argument that only they use is not unused.
     pub(crate) outer_options: TokenStream,
 }
@@ -62,6 +64,7 @@ impl AttributeGroup {
             is_repeated: is_under(OPTIMISTIC_RETRY),
             is_outermost: outer.is_empty(),
             is_under_once: is_under(RUN_ONCE),
+            begins_work: false,
             outer_options: attributes.map(|attribute| attribute.args.clone()).collect(),
         }
     }
@@ -91,6 +94,9 @@ pub(crate) fn take(
         }
         let (path, mark) = (attr.path(), Punct::new(EXPANDED, Spacing::Alone));
         *attr = syn::parse_quote!(#[#path(#mark)]);
+    }
+    if let Some(lowest) = groups.last_mut() {
+        lowest.begins_work = lowest.is_under_once;
     }
     (groups, function.into_token_stream())
 }

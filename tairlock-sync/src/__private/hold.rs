@@ -1,8 +1,8 @@
 //! The run of a body under a lock: acquire, run the body, release.
 
-use tairlock_core::macro_support::{
-    failure::FailurePolicy,
-    reentrancy::{HeldScope, enter},
+use tairlock_core::{
+    macro_support::failure::FailurePolicy,
+    scope::reentrancy::{HeldScope, enter},
 };
 
 use crate::{Error, Lease, Leases, Lock, LockAll, LockGuard, LockGuards};

@@ -4,6 +4,7 @@
 pub use tairlock_core::{
     driver::once::{Admitted, LockedRecord, RecordCall},
     macro_support::run_once::{run_or_else, run_outcome},
+    scope::effects::begin_work,
 };
 
 use tairlock_core::macro_support::{key::AttributeKey, run_once::StorableResult};

@@ -3,18 +3,15 @@
 
 use std::time::Duration;
 
+use tairlock_core::{
+    macro_support::key::AttributeKey, proto, scope::nested_update::Body, time::Clock,
+    token::seed_by, value::Change,
+};
 pub use tairlock_core::{
     macro_support::retry::{
         clone_for_each_attempt, repeat, repeat_or_else, update, update_or_else,
     },
     value::{DEFAULT_ATTEMPTS, DEFAULT_TIMEOUT},
-};
-use tairlock_core::{
-    macro_support::{key::AttributeKey, nested_update::Body},
-    proto,
-    time::Clock,
-    token::seed_by,
-    value::Change,
 };
 
 use crate::{

@@ -6,7 +6,7 @@ use tairlock_core::{
     driver::redis::deployment::{Deployment, Environment},
 };
 
-use crate::{Client, ClientBuilder, ConfigError, Error};
+use crate::{Client, ClientBuilder, ConfigError, Error, driver::report};
 
 impl Client {
     /// Connects to the servers that `TAIRLOCK_URL` names. [`ClientBuilder::env`] lists all variables.
@@ -15,7 +15,7 @@ impl Client {
     /// [`Error::Config`] if `TAIRLOCK_URL` is not set, or if a variable or a file is invalid. Otherwise as
     /// [`Client::connect`].
     pub fn from_env() -> Result<Self, Error> {
-        Self::builder().env().build()
+        report(Self::builder().env().build())
     }
 }
 

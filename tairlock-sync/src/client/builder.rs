@@ -13,6 +13,7 @@ use tairlock_core::{
 use crate::network::user_pool::UserPool;
 use crate::{
     Client, ConfigError, Confirm, Error, IntoLabel, Operation,
+    driver::gate,
     io::{BlockingIo, block_on},
 };
 
@@ -169,11 +170,13 @@ impl ClientBuilder {
     /// [`Error::Config`] if the options make no sense; [`Error::Backend`] if the server cannot be reached within the
     /// connect timeout, or refuses user or password.
     pub fn build(self) -> Result<Client, Error> {
-        let client = self.client()?;
-        let failed = |error| Error::Backend { key: None, operation: Operation::Connect, error };
-        let inner = client.inner();
-        block_on(&inner.state.clock, inner.backend.ensure_connected()).map_err(failed)?;
-        Ok(client)
+        gate(|| {
+            let client = self.client()?;
+            let failed = |error| Error::Backend { key: None, operation: Operation::Connect, error };
+            let inner = client.inner();
+            block_on(&inner.state.clock, inner.backend.ensure_connected()).map_err(failed)?;
+            Ok(client)
+        })
     }
 
     /// Returns the client without waiting for a connection, so that a service can start while its server is down.
@@ -185,13 +188,15 @@ impl ClientBuilder {
     /// # Errors
     /// [`Error::Config`] if the address, an option, a variable or a file that a variable names is invalid.
     pub fn build_lazy(self) -> Result<Client, Error> {
-        #[cfg(feature = "redis")]
-        if self.user_pool.is_some() && (self.target.is_some() || self.address.is_some()) {
-            return Err(Error::Config(ConfigError::Builder(
-                "`build_lazy` cannot check that the pool and the address lead to one database; pass one of them, or call `build`",
-            )));
-        }
-        Ok(self.client()?)
+        gate(|| {
+            #[cfg(feature = "redis")]
+            if self.user_pool.is_some() && (self.target.is_some() || self.address.is_some()) {
+                return Err(Error::Config(ConfigError::Builder(
+                    "`build_lazy` cannot check that the pool and the address lead to one database; pass one of them, or call `build`",
+                )));
+            }
+            Ok(self.client()?)
+        })
     }
 
     pub(crate) fn with_target(mut self, target: BackendFactory) -> Self {

@@ -10,6 +10,7 @@ use tairlock_core::{
 use crate::{
     Client, ClientBuilder, ConfigError, Error,
     client::builder::BuildContext,
+    driver::report,
     network::{
         BlockingNetwork,
         user_pool::{UserPool, check_same_database},
@@ -43,7 +44,7 @@ impl Client {
     /// [`Error::Config`] for an address that cannot be used; [`Error::Backend`] if the server cannot be reached within
     /// the connect timeout (1 s), or refuses user or password. No error shows a password.
     pub fn connect(url: impl AsRef<str>) -> Result<Self, Error> {
-        Self::builder().url(url).build()
+        report(Self::builder().url(url).build())
     }
 }
 

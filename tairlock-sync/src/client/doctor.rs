@@ -8,7 +8,10 @@ use tairlock_core::{
     driver::{check_health, doctor},
 };
 
-use crate::{Client, Error, driver::complete};
+use crate::{
+    Client, Error,
+    driver::{complete, report},
+};
 
 impl Client {
     /// Checks within `timeout` that this client can get a lock now. Use it for a readiness probe.
@@ -36,7 +39,7 @@ impl Client {
     /// [`Error::NoQuorum`] and [`Error::NotReplicated`] as for an acquire; [`Error::Closed`] once the client has begun to shut
     /// down; [`Error::Config`] if `timeout` is zero.
     pub fn check_health(&self, timeout: Duration) -> Result<(), Error> {
-        complete(&self.inner().state.clock, check_health(self.inner(), timeout))
+        report(complete(&self.inner().state.clock, check_health(self.inner(), timeout)))
     }
 
     /// Reports what the server will not do for this client, what a crash or a failover can take from its locks, and the
@@ -65,6 +68,6 @@ impl Client {
     /// # Errors
     /// [`Error::Backend`] if the server cannot be reached; [`Error::Closed`] after [`Client::close`].
     pub fn doctor(&self) -> Result<Report, Error> {
-        complete(&self.inner().state.clock, doctor(self.inner()))
+        report(complete(&self.inner().state.clock, doctor(self.inner())))
     }
 }

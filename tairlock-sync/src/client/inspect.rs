@@ -2,9 +2,12 @@
 //! waiters, and their removal.
 // Made of `tairlock/src/client/inspect.rs` by `TWINS=overwrite cargo tidy`: edit it there.
 
-use tairlock_core::{driver::inspect, macro_support::effects::report_failure};
+use tairlock_core::driver::inspect;
 
-use crate::{Client, Error, Holder, LockSnapshot, driver::complete};
+use crate::{
+    Client, Error, Holder, LockSnapshot,
+    driver::{complete, gate},
+};
 
 impl Client {
     /// Returns the holder of the lock `key` at this moment; `None` if it is free.
@@ -27,8 +30,10 @@ impl Client {
     /// [`Error::Backend`] if a server or the network failed, or if the key holds anything but a lock;
     /// [`Error::Config`] for an unusable key, before anything is sent; [`Error::Closed`].
     pub fn inspect(&self, key: impl AsRef<[u8]>) -> Result<Option<Holder>, Error> {
-        let (inner, key) = (self.inner(), self.key(key.as_ref()).inspect_err(report_failure)?);
-        complete(&inner.state.clock, inspect::holder(inner, key)).inspect_err(report_failure)
+        gate(|| {
+            let (inner, key) = (self.inner(), self.key(key.as_ref())?);
+            complete(&inner.state.clock, inspect::holder(inner, key))
+        })
     }
 
     /// Returns the lock `key` as it is at this moment: its kind, all of its holders, and its waiters in their order.
@@ -52,8 +57,10 @@ impl Client {
     /// # Errors
     /// As [`inspect`](Client::inspect).
     pub fn status(&self, key: impl AsRef<[u8]>) -> Result<LockSnapshot, Error> {
-        let (inner, key) = (self.inner(), self.key(key.as_ref()).inspect_err(report_failure)?);
-        complete(&inner.state.clock, inspect::status(inner, key)).inspect_err(report_failure)
+        gate(|| {
+            let (inner, key) = (self.inner(), self.key(key.as_ref())?);
+            complete(&inner.state.clock, inspect::status(inner, key))
+        })
     }
 
     /// Returns the number of clients that wait in the server's queue for the lock `key`.
@@ -73,8 +80,10 @@ impl Client {
     /// As [`inspect`](Client::inspect). A quorum has no queue, so the error's kind is
     /// [`BackendErrorKind::Unsupported`](crate::BackendErrorKind::Unsupported).
     pub fn waiters(&self, key: impl AsRef<[u8]>) -> Result<u64, Error> {
-        let (inner, key) = (self.inner(), self.key(key.as_ref()).inspect_err(report_failure)?);
-        complete(&inner.state.clock, inspect::waiters(inner, key)).inspect_err(report_failure)
+        gate(|| {
+            let (inner, key) = (self.inner(), self.key(key.as_ref())?);
+            complete(&inner.state.clock, inspect::waiters(inner, key))
+        })
     }
 
     /// Releases the lock `key` of `holder` alone, and returns whether it still held it. Another holder is never touched.
@@ -104,9 +113,10 @@ impl Client {
         key: impl AsRef<[u8]>,
         holder: &Holder,
     ) -> Result<bool, Error> {
-        let (inner, key) = (self.inner(), self.key(key.as_ref()).inspect_err(report_failure)?);
-        complete(&inner.state.clock, inspect::force_release_holder(inner, key, holder))
-            .inspect_err(report_failure)
+        gate(|| {
+            let (inner, key) = (self.inner(), self.key(key.as_ref())?);
+            complete(&inner.state.clock, inspect::force_release_holder(inner, key, holder))
+        })
     }
 
     /// Releases the lock `key` of any holder, and returns that holder; `None` if the lock was free. Of a read/write lock or
@@ -133,7 +143,9 @@ impl Client {
     /// there. After a lost reply the lock may have been released or not: [`inspect`](Client::inspect) it.
     /// [`Error::Config`] for an unusable key; [`Error::Closed`].
     pub fn force_release(&self, key: impl AsRef<[u8]>) -> Result<Option<Holder>, Error> {
-        let (inner, key) = (self.inner(), self.key(key.as_ref()).inspect_err(report_failure)?);
-        complete(&inner.state.clock, inspect::force_release(inner, key)).inspect_err(report_failure)
+        gate(|| {
+            let (inner, key) = (self.inner(), self.key(key.as_ref())?);
+            complete(&inner.state.clock, inspect::force_release(inner, key))
+        })
     }
 }

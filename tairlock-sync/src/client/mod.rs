@@ -69,8 +69,9 @@ impl Client {
     /// 3. The call waits until all bodies have ended, all guards are dropped, and all results of `once` are stored. It also waits
     ///    for the updates that began before it.
     ///
-    /// Returns `true` if all of that ended within `grace`, and `close` returned `true`. It takes at most `grace` plus two response
-    /// timeouts. Drop the caller's own guards first, or it waits for all of `grace`.
+    /// Returns `true` if all of that ended within `grace`, `close` returned `true`, and the client has never given up the end of a
+    /// run, such as a result that was too large. It takes at most `grace` plus two response timeouts. Drop the caller's own guards
+    /// first, or it waits for all of `grace`.
     ///
     /// ```
     /// # use std::time::Duration;

@@ -1,9 +1,12 @@
 //! [`Client::resume`]: a detached lease becomes a guard again.
 // Made of `tairlock/src/client/resume.rs` by `TWINS=overwrite cargo tidy`: edit it there.
 
-use tairlock_core::{driver::resume, macro_support::effects::report_failure};
+use tairlock_core::driver::resume;
 
-use crate::{Client, DetachedLease, Error, LockGuard, WriteGuard, driver::complete};
+use crate::{
+    Client, DetachedLease, Error, LockGuard, WriteGuard,
+    driver::{complete, gate, report},
+};
 
 impl Client {
     /// Makes a guard of a detached lease of any kind of lock, which this client then renews.
@@ -33,10 +36,7 @@ impl Client {
     /// - [`Error::NotReplicated`]: too few replicas acknowledged it in time, and the lock was released.
     /// - [`Error::Closed`].
     pub fn resume(&self, lease: DetachedLease) -> Result<LockGuard, Error> {
-        let inner = self.inner();
-        complete(&inner.state.clock, resume(inner, lease))
-            .inspect_err(report_failure)
-            .map(LockGuard)
+        report(complete(&self.inner().state.clock, resume(self.inner(), lease)).map(LockGuard))
     }
 
     /// Makes a guard of the detached lease of a writer, which can become a reader again ([`WriteGuard::downgrade`]).
@@ -53,7 +53,6 @@ impl Client {
     /// # Errors
     /// As [`Client::resume`]. [`Error::Config`] if the lease is not that of a writer; nothing was sent then.
     pub fn resume_writer(&self, lease: DetachedLease) -> Result<WriteGuard, Error> {
-        self.resume(lease.checked_writer().map_err(Error::from).inspect_err(report_failure)?)
-            .map(WriteGuard::new)
+        gate(|| self.resume(lease.checked_writer()?).map(WriteGuard::new))
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use tairlock_core::election::Term;
 
-use crate::{Error, LockGuard, ReleaseOutcome};
+use crate::{Error, LockGuard, ReleaseOutcome, driver::report};
 
 /// A term of this candidate: it leads while the guard lives. The term is renewed in the background, and dropping the guard
 /// resigns.
@@ -35,7 +35,7 @@ impl TermGuard {
     /// # Errors
     /// The errors of [`LockGuard::release`].
     pub fn resign(self) -> Result<ReleaseOutcome, Error> {
-        self.guard.release()
+        report(self.guard.release())
     }
 }
 

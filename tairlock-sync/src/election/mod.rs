@@ -10,13 +10,15 @@ use std::time::Duration;
 use tairlock_core::{
     driver::election,
     election::{campaign, payload_label},
-    macro_support::effects::report_failure,
     options::LockOptions,
     telemetry::record_rejected,
 };
 
 use self::guard::TermGuard;
-use crate::{Client, ConfigError, Confirm, Error, Key, Leader, LockGuard, driver::complete};
+use crate::{
+    Client, ConfigError, Confirm, Error, Key, Leader, LockGuard,
+    driver::{complete, gate},
+};
 
 /// An election: of all candidates, on all machines, one leads at a time.
 ///
@@ -72,15 +74,12 @@ impl Election {
     /// - [`Error::Config`]: the name or an option is invalid, and nothing was sent.
     /// - [`Error::Closed`].
     pub fn campaign(&self) -> Result<TermGuard, Error> {
-        let inner = self.client.inner();
-        let options = self
-            .options
-            .clone()
-            .inspect_err(|error| record_rejected(None, error))
-            .inspect_err(report_failure)?;
-        let guard = complete(&inner.state.clock, election::campaign(inner, options))
-            .inspect_err(report_failure)?;
-        Ok(TermGuard::new(LockGuard(guard)))
+        gate(|| {
+            let inner = self.client.inner();
+            let options = self.options.clone().inspect_err(|error| record_rejected(None, error))?;
+            let guard = complete(&inner.state.clock, election::campaign(inner, options))?;
+            Ok(TermGuard::new(LockGuard(guard)))
+        })
     }
 
     /// Returns the leader at this moment; `None` if there is none.
@@ -92,12 +91,10 @@ impl Election {
     /// [`Error::Backend`] if a server or the network failed, or if the key holds anything but a lock; [`Error::Config`],
     /// [`Error::Closed`].
     pub fn leader(&self) -> Result<Option<Leader>, Error> {
-        let inner = self.client.inner();
-        complete(
-            &inner.state.clock,
-            election::leader(inner, self.key().inspect_err(report_failure)?),
-        )
-        .inspect_err(report_failure)
+        gate(|| {
+            let inner = self.client.inner();
+            complete(&inner.state.clock, election::leader(inner, self.key()?))
+        })
     }
 
     /// Sets the payload that others read from [`Leader::payload`] while this candidate leads, for example its address: 1 to

@@ -5,7 +5,10 @@ use std::fmt;
 use tairlock_core::driver::election::Observer;
 
 use super::Election;
-use crate::{Error, Leadership, driver::complete};
+use crate::{
+    Error, Leadership,
+    driver::{complete, gate},
+};
 
 /// The changes of an election: the present result first, then each new one.
 ///
@@ -38,7 +41,11 @@ impl Election {
     /// # Errors
     /// [`Error::Config`] for an invalid name or option; [`Error::Closed`].
     pub fn observe(&self) -> Result<LeaderObserver, Error> {
-        Ok(LeaderObserver { observer: Observer::new(self.client.inner(), self.key()?.clone())? })
+        gate(|| {
+            Ok(LeaderObserver {
+                observer: Observer::new(self.client.inner(), self.key()?.clone())?,
+            })
+        })
     }
 }
 

@@ -1,7 +1,7 @@
 //! [`Election::run_while_leader`]: a body that runs on one machine at a time.
 
 use super::Election;
-use crate::{Error, Term};
+use crate::{Error, Term, driver::gate};
 
 impl Election {
     /// Runs `body` while this candidate leads, and returns its output. After a lost term, it waits for the next one and runs
@@ -25,16 +25,18 @@ impl Election {
     /// # Errors
     /// The errors of [`Election::campaign`]. [`Error::Closed`] also if the client is closed or shut down while the body runs.
     pub fn run_while_leader<T>(&self, mut body: impl FnMut(Term) -> T) -> Result<T, Error> {
-        loop {
-            let guard = self.campaign()?;
-            guard.lease().keep_key()?;
-            let output = body(guard.term().clone());
-            let is_held = guard.is_held();
-            // If it fails, the term ends with its TTL.
-            _ = guard.resign();
-            if is_held {
-                return Ok(output);
+        gate(|| {
+            loop {
+                let guard = self.campaign()?;
+                guard.lease().keep_key()?;
+                let output = body(guard.term().clone());
+                let is_held = guard.is_held();
+                // If it fails, the term ends with its TTL.
+                _ = guard.resign();
+                if is_held {
+                    return Ok(output);
+                }
             }
-        }
+        })
     }
 }

@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use tairlock_core::{
-    driver::Guard,
-    macro_support::{effects::report_failure, reentrancy::HeldLease},
-};
+use tairlock_core::{driver::Guard, scope::reentrancy::HeldLease};
 
 use crate::{
-    DetachedLease, Error, Key, Lease, LeaseState, LossReason, ReleaseOutcome, io::block_on,
+    DetachedLease, Error, Key, Lease, LeaseState, LossReason, ReleaseOutcome, driver::report,
+    io::block_on,
 };
 
 /// A held lock. Its lease is renewed in the background, and dropping the guard releases the lock.
@@ -107,7 +105,7 @@ impl LockGuard {
     /// [`Error::Config`] for a `ttl` outside 10 ms to 24 days.
     /// [`Error::Closed`].
     pub fn extend(&self, ttl: Duration) -> Result<Duration, Error> {
-        block_on(self.0.clock(), self.0.extend(ttl)).inspect_err(report_failure)
+        report(block_on(self.0.clock(), self.0.extend(ttl)))
     }
 
     /// Ends the guard without releasing the lock, and returns the lease as a value for [`Client::resume`].
@@ -122,7 +120,7 @@ impl LockGuard {
     ///
     /// [`Client::resume`]: crate::Client::resume
     pub fn detach(mut self) -> Result<DetachedLease, Error> {
-        self.0.detach().inspect_err(report_failure)
+        report(self.0.detach())
     }
 
     /// Releases the lock, and returns the outcome.
@@ -131,7 +129,7 @@ impl LockGuard {
     /// [`Error::Backend`] if the server rejects the release, for example without the permission. A lost reply is no
     /// error but [`ReleaseOutcome::Unknown`]. [`Error::Closed`] in a process that was forked from the holder's.
     pub fn release(mut self) -> Result<ReleaseOutcome, Error> {
-        block_on(&self.0.clock().clone(), self.0.release()).inspect_err(report_failure)
+        report(block_on(&self.0.clock().clone(), self.0.release()))
     }
 
     /// Releases several locks of one client with one request. Returns the results in the order of the guards.

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use tairlock_core::{
     driver::{acquire, inspect, try_acquire},
     lease::holders::Holders,
-    macro_support::effects::report_failure,
     options::LockOptions,
     telemetry::record_rejected,
 };
@@ -19,7 +18,7 @@ use tairlock_core::{
 use self::guard::LockGuard;
 use crate::{
     ConfigError, Error,
-    driver::{ClientCore, complete},
+    driver::{ClientCore, complete, gate},
 };
 
 /// A lock that can be acquired: its key and its options.
@@ -63,10 +62,10 @@ impl Lock {
     /// - [`Error::Config`]: the key or an option is invalid, and nothing was sent.
     /// - [`Error::Closed`]: the client was closed ([`Client::close`](crate::Client::close)).
     pub fn acquire(&self) -> Result<LockGuard, Error> {
-        let (inner, options) = self.validate().inspect_err(report_failure)?;
-        complete(&inner.state.clock, acquire(inner, options))
-            .inspect_err(report_failure)
-            .map(LockGuard)
+        gate(|| {
+            let (inner, options) = self.validate()?;
+            complete(&inner.state.clock, acquire(inner, options)).map(LockGuard)
+        })
     }
 
     /// Acquires the lock if it is free now. `Ok(None)` means that another holder has it.
@@ -74,10 +73,10 @@ impl Lock {
     /// # Errors
     /// As [`Lock::acquire`], but never [`Error::Busy`], [`Error::TimedOut`] or [`Error::WouldDeadlock`].
     pub fn try_acquire(&self) -> Result<Option<LockGuard>, Error> {
-        let (inner, options) = self.validate().inspect_err(report_failure)?;
-        Ok(complete(&inner.state.clock, try_acquire(inner, options))
-            .inspect_err(report_failure)?
-            .map(LockGuard))
+        gate(|| {
+            let (inner, options) = self.validate()?;
+            Ok(complete(&inner.state.clock, try_acquire(inner, options))?.map(LockGuard))
+        })
     }
 
     pub(crate) const fn new(
@@ -99,8 +98,8 @@ impl Lock {
 
     /// Returns the holders of a lock with permits at this moment.
     fn holders(&self) -> Result<Holders, Error> {
-        let (inner, options) = self.parts().inspect_err(report_failure)?;
-        complete(&inner.state.clock, inspect::holders(inner, options)).inspect_err(report_failure)
+        let (inner, options) = self.parts()?;
+        complete(&inner.state.clock, inspect::holders(inner, options))
     }
 
     /// Returns the options of a lock of `client`.

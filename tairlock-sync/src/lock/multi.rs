@@ -3,15 +3,12 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
-use tairlock_core::{
-    driver::acquire_set, lease::set::LockSet, macro_support::effects::report_failure,
-    telemetry::record_rejected,
-};
+use tairlock_core::{driver::acquire_set, lease::set::LockSet, telemetry::record_rejected};
 
 use super::guard::LockGuard;
 use crate::{
     Error, Leases, ReleaseOutcome,
-    driver::{ClientCore, complete},
+    driver::{ClientCore, complete, report},
 };
 
 /// Several locks that are acquired together: all or none, in the same order for every caller. See
@@ -47,7 +44,7 @@ impl LockAll {
     /// As [`Lock::acquire`](crate::Lock::acquire), for the first lock that was not acquired; those acquired before it are released.
     /// [`Error::Lost`] if a lease was lost during the wait for another lock.
     pub fn acquire(&self) -> Result<LockGuards, Error> {
-        self.acquire_all().inspect_err(report_failure)
+        report(self.acquire_all())
     }
 
     /// Acquires all locks if all are free now. `Ok(None)` means that another holder has one of them.
@@ -55,11 +52,11 @@ impl LockAll {
     /// # Errors
     /// As [`LockAll::acquire`], but never [`Error::Busy`], [`Error::TimedOut`] or [`Error::WouldDeadlock`].
     pub fn try_acquire(&self) -> Result<Option<LockGuards>, Error> {
-        match self.clone().wait(Duration::ZERO).acquire_all() {
+        report(match self.clone().wait(Duration::ZERO).acquire_all() {
             Ok(guards) => Ok(Some(guards)),
             Err(Error::Busy { .. } | Error::WouldDeadlock { .. }) => Ok(None),
-            Err(error) => Err(error).inspect_err(report_failure),
-        }
+            Err(error) => Err(error),
+        })
     }
 
     fn acquire_all(&self) -> Result<LockGuards, Error> {
@@ -114,7 +111,7 @@ impl LockGuards {
     /// # Errors
     /// The first error of [`LockGuard::release`], ordered by key; the other locks are released all the same.
     pub fn release(self) -> Result<Vec<ReleaseOutcome>, Error> {
-        self.release_each().into_iter().collect::<Result<_, _>>().inspect_err(report_failure)
+        report(self.release_each().into_iter().collect())
     }
 
     pub(crate) fn guards(&self) -> &[LockGuard] {

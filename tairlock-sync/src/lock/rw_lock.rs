@@ -3,15 +3,12 @@
 
 use std::{ops::Deref, sync::Arc};
 
-use tairlock_core::{
-    lease::holders::Holders, macro_support::effects::report_failure, options::LockOptions,
-    token::permits::Permits,
-};
+use tairlock_core::{lease::holders::Holders, options::LockOptions, token::permits::Permits};
 
 use super::{Lock, guard::LockGuard};
 use crate::{
     DetachedLease, Error, ReleaseOutcome,
-    driver::{ClientCore, complete},
+    driver::{ClientCore, complete, gate, report},
 };
 
 /// A lock that one writer or any number of readers can hold. See [`Client::rw_lock`](crate::Client::rw_lock).
@@ -49,7 +46,7 @@ impl RwLock {
     /// As [`Lock::acquire`]. [`Error::OtherKind`] if the key is in use as another kind of lock. A quorum has no read/write
     /// locks, and a server needs Lua scripts: [`Error::Backend`] otherwise.
     pub fn read(&self) -> Result<LockGuard, Error> {
-        self.reader().acquire()
+        report(self.reader().acquire())
     }
 
     /// Acquires the lock for writing, and waits while another client holds it.
@@ -57,7 +54,7 @@ impl RwLock {
     /// # Errors
     /// As [`RwLock::read`].
     pub fn write(&self) -> Result<WriteGuard, Error> {
-        self.writer().acquire().map(WriteGuard::new)
+        report(self.writer().acquire().map(WriteGuard::new))
     }
 
     /// Acquires the lock for reading if no writer holds it or waits. `Ok(None)` means that one does.
@@ -65,7 +62,7 @@ impl RwLock {
     /// # Errors
     /// As [`RwLock::read`], but never [`Error::Busy`], [`Error::TimedOut`] or [`Error::WouldDeadlock`].
     pub fn try_read(&self) -> Result<Option<LockGuard>, Error> {
-        self.reader().try_acquire()
+        report(self.reader().try_acquire())
     }
 
     /// Acquires the lock for writing if it is free now. `Ok(None)` means that another client holds it.
@@ -73,7 +70,7 @@ impl RwLock {
     /// # Errors
     /// As [`RwLock::try_read`].
     pub fn try_write(&self) -> Result<Option<WriteGuard>, Error> {
-        Ok(self.writer().try_acquire()?.map(WriteGuard::new))
+        gate(|| Ok(self.writer().try_acquire()?.map(WriteGuard::new)))
     }
 
     /// Returns the reader's part as a [`Lock`], to acquire it together with others ([`Client::lock_all`]).
@@ -95,7 +92,7 @@ impl RwLock {
     /// # Errors
     /// [`Error::Backend`] if a server or the network failed; [`Error::OtherKind`]; [`Error::Config`]; [`Error::Closed`].
     pub fn holders(&self) -> Result<Holders, Error> {
-        self.reader().holders()
+        report(self.reader().holders())
     }
 
     pub(crate) fn new(Lock { client, request }: Lock) -> Self {
@@ -129,9 +126,11 @@ impl WriteGuard {
     /// [`Error::Lost`] if the lease has ended. [`Error::Backend`] if a server or the network failed; the lock is then released
     /// in the background.
     pub fn downgrade(self) -> Result<LockGuard, Error> {
-        let (clock, mut guard) = (self.guard.0.clock().clone(), self.guard);
-        complete(&clock, guard.0.downgrade()).inspect_err(report_failure)?;
-        Ok(guard)
+        gate(|| {
+            let (clock, mut guard) = (self.guard.0.clock().clone(), self.guard);
+            complete(&clock, guard.0.downgrade())?;
+            Ok(guard)
+        })
     }
 
     /// Ends the guard without releasing the lock, and returns the lease as a value for [`Client::resume_writer`].
@@ -141,7 +140,7 @@ impl WriteGuard {
     ///
     /// [`Client::resume_writer`]: crate::Client::resume_writer
     pub fn detach(self) -> Result<DetachedLease, Error> {
-        self.guard.detach()
+        report(self.guard.detach())
     }
 
     /// Releases the lock, and returns the outcome.
@@ -149,7 +148,7 @@ impl WriteGuard {
     /// # Errors
     /// As [`LockGuard::release`].
     pub fn release(self) -> Result<ReleaseOutcome, Error> {
-        self.guard.release()
+        report(self.guard.release())
     }
 }
 

@@ -4,14 +4,13 @@
 use std::sync::Arc;
 
 use tairlock_core::{
-    driver::inspect::resize, lease::holders::Holders, macro_support::effects::report_failure,
-    options::LockOptions, token::permits::Permits,
+    driver::inspect::resize, lease::holders::Holders, options::LockOptions, token::permits::Permits,
 };
 
 use super::{Lock, guard::LockGuard};
 use crate::{
     Error,
-    driver::{ClientCore, complete},
+    driver::{ClientCore, complete, gate, report},
 };
 
 /// A semaphore whose permits the clients of a server share. See [`Client::semaphore`](crate::Client::semaphore).
@@ -57,7 +56,7 @@ impl Semaphore {
     /// As [`Lock::acquire`]. [`Error::OtherKind`] if the key is in use with another number of permits, or as another kind of
     /// lock. A quorum has no semaphores, and a server needs Lua scripts: [`Error::Backend`] otherwise.
     pub fn acquire(&self) -> Result<LockGuard, Error> {
-        self.acquire_many(1)
+        report(self.acquire_many(1))
     }
 
     /// Acquires `count` permits together, and waits until so many are free. Callers that arrive later wait behind.
@@ -65,7 +64,7 @@ impl Semaphore {
     /// # Errors
     /// As [`Semaphore::acquire`]. [`Error::Config`] if `count` is zero, or more than the semaphore has.
     pub fn acquire_many(&self, count: u32) -> Result<LockGuard, Error> {
-        self.lock(count).acquire()
+        report(self.lock(count).acquire())
     }
 
     /// Acquires a permit if one is free now. `Ok(None)` means that others hold or wait for all of them.
@@ -73,7 +72,7 @@ impl Semaphore {
     /// # Errors
     /// As [`Semaphore::acquire`], but never [`Error::Busy`], [`Error::TimedOut`] or [`Error::WouldDeadlock`].
     pub fn try_acquire(&self) -> Result<Option<LockGuard>, Error> {
-        self.try_acquire_many(1)
+        report(self.try_acquire_many(1))
     }
 
     /// Acquires `count` permits together if so many are free now.
@@ -81,7 +80,7 @@ impl Semaphore {
     /// # Errors
     /// As [`Semaphore::try_acquire`]. [`Error::Config`] if `count` is zero, or more than the semaphore has.
     pub fn try_acquire_many(&self, count: u32) -> Result<Option<LockGuard>, Error> {
-        self.lock(count).try_acquire()
+        report(self.lock(count).try_acquire())
     }
 
     /// Returns `count` permits as a [`Lock`], to acquire them together with others ([`Client::lock_all`]).
@@ -94,19 +93,20 @@ impl Semaphore {
     /// Changes the number of permits of a semaphore that is in use, and returns the semaphore with the new number.
     ///
     /// Holders keep their permits, even if there are then more than the new number. Programs with the old number fail with
-    /// [`Error::OtherKind`] until nobody holds a permit, unless they [adopt](Self::adopt_permits) the new one. A semaphore that
-    /// nobody uses has no number yet.
+    /// [`Error::OtherKind`] until nobody holds a permit, unless they [adopt](Self::adopt_permits) the new one. The number lasts
+    /// only while somebody holds a permit: on an idle semaphore, the call succeeds and stores nothing.
     ///
     /// # Errors
-    /// [`Error::Backend`] if a server or the network failed; [`Error::OtherKind`]; [`Error::Config`] if `permits` is zero;
-    /// [`Error::Closed`].
+    /// [`Error::Backend`] if a server or the network failed. If that error is ambiguous, the change may still take effect later.
+    /// [`Error::OtherKind`]; [`Error::Config`] if `permits` is zero; [`Error::Closed`].
     pub fn resize(self, permits: u32) -> Result<Self, Error> {
-        let resized = Self { permits, ..self };
-        let lock = resized.lock(1);
-        let (client, options) = lock.parts().inspect_err(report_failure)?;
-        complete(&client.state.clock, resize(client, options, permits))
-            .inspect_err(report_failure)?;
-        Ok(resized)
+        gate(|| {
+            let resized = Self { permits, ..self };
+            let lock = resized.lock(1);
+            let (client, options) = lock.parts()?;
+            complete(&client.state.clock, resize(client, options, permits))?;
+            Ok(resized)
+        })
     }
 
     /// Returns the holders at this moment, and the number of entries in the server's queue.
@@ -114,7 +114,7 @@ impl Semaphore {
     /// # Errors
     /// [`Error::Backend`] if a server or the network failed; [`Error::OtherKind`]; [`Error::Config`]; [`Error::Closed`].
     pub fn holders(&self) -> Result<Holders, Error> {
-        self.lock(1).holders()
+        report(self.lock(1).holders())
     }
 
     pub(crate) fn new(Lock { client, request }: Lock, permits: u32) -> Self {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tairlock_core::driver::{
     Guard,
-    once::{BegunRun, DriverGuard, RecordCall, RecordValue},
+    once::{BegunRun, DriverGuard, RecordCall, RecordValue, Success},
 };
 
 use crate::{Codec, Error, Lock, LockGuard, OnceAttempt, driver::complete};
@@ -80,11 +80,11 @@ impl<T> Run<'_, T> {
         result
     }
 
-    pub(super) fn encode(&self, success: Option<&T>) -> Option<Result<Vec<u8>, Error>> {
+    pub(super) fn encode(&self, success: Option<&T>) -> Success {
         success.map(|result| self.codec.encode(self.guard().key(), result))
     }
 
-    pub(super) fn record(self, success: Option<Result<Vec<u8>, Error>>) -> Result<(), Error> {
+    pub(super) fn record(self, success: Success) -> Result<(), Error> {
         let clock = self.guard().0.clock().clone();
         complete(&clock, self.begun.finish(success))
     }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use tairlock_core::macro_support::{
-    reentrancy::enter,
-    run_once::{OutputShape, RunOutput, RunPolicy},
+use tairlock_core::{
+    macro_support::run_once::{OutputShape, RunOutput, RunPolicy},
+    scope::reentrancy::enter,
 };
 
 use super::{Once, record::Start};
-use crate::{Error, Lock, OnceAttempt};
+use crate::{Error, Lock, OnceAttempt, driver::report};
 
 impl<T> Once<T> {
     /// Returns the stored result if there is one. Otherwise runs `body` under the lock, and stores its result.
@@ -17,7 +17,7 @@ impl<T> Once<T> {
     /// [`OnceAttempt::mark_unknown`]. A lost lease does not stop the body.
     ///
     /// If the server does not take the result within 5 s, the call still returns it, and the client stores it in the background when
-    /// the server is back. A result that the codec cannot encode is returned too, with a warning in the log; later callers find
+    /// the server is back. It gives up a result that is too large for the server or the link. A result that the codec cannot encode is returned too, with a warning in the log; later callers find
     /// that outcome unknown.
     ///
     /// ```
@@ -40,7 +40,7 @@ impl<T> Once<T> {
     where
         E: From<Error>,
     {
-        self.run_under(&self.lock, false, RunOutput::SHAPE, body)?
+        report(self.run_under(&self.lock, false, RunOutput::SHAPE, body))?
     }
 
     /// As [`run`](Self::run), without a wait. `Ok(None)` means that another caller has the lock, whose run may yet fail.
@@ -51,11 +51,17 @@ impl<T> Once<T> {
     where
         E: From<Error>,
     {
-        match self.run_under(&self.lock.clone().wait(Duration::ZERO), true, RunOutput::SHAPE, body)
-        {
-            Err(error) if error.is_busy() => Ok(None),
-            ran => ran?.map(Some),
-        }
+        report(
+            match self.run_under(
+                &self.lock.clone().wait(Duration::ZERO),
+                true,
+                RunOutput::SHAPE,
+                body,
+            ) {
+                Err(error) if error.is_busy() => Ok(Ok(None)),
+                ran => ran.map(|output| output.map(Some)),
+            },
+        )?
     }
 
     /// As [`run`](Self::run), for the attribute. `policy` has the results of a call whose body does not run.

@@ -10,12 +10,14 @@ use std::{fmt, sync::Arc};
 pub(crate) use session::UpdateSession;
 use tairlock_core::{
     driver::value::access,
-    macro_support::effects::report_failure,
-    proto::{CacheEntry, ValueOutcome},
-    value::{Change, DefaultCodec, StoredValue, ValueOp, ValueRequest, WriteId},
+    proto::CacheEntry,
+    value::{Change, DefaultCodec, ValueOp, ValueRequest, WriteId},
 };
 
-use crate::{Client, Codec, Error, Key, Snapshot, driver::complete};
+use crate::{
+    Client, Codec, Error, Key, Snapshot,
+    driver::{complete, gate, report},
+};
 
 /// A shared value with optimistic updates: clients read it, compute, and write it back, and no change is lost.
 ///
@@ -23,14 +25,14 @@ use crate::{Client, Codec, Error, Key, Snapshot, driver::complete};
 /// that it read; otherwise it computes again, on the current value.
 ///
 /// ```
-/// # fn main() -> Result<(), tairlock_sync::Error> {
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let client = tairlock_sync::Client::in_memory();
 /// let stock = client.versioned::<u32>("stock:sku-1"); // JSON; or .text() .bytes() .integer()
 /// stock.create(&10)?;
 ///
 /// let left = stock.update(|left| {
-///     *left -= 3;
-///     Ok::<_, tairlock_sync::Error>(*left)
+///     *left = left.checked_sub(3).ok_or("sold out")?;
+///     Ok::<_, Box<dyn std::error::Error>>(*left)
 /// });
 /// assert_eq!(left?, 7);
 /// # Ok(()) }
@@ -75,15 +77,13 @@ impl<T> Versioned<T> {
     /// [`Error::Decode`] if the codec cannot decode the value; [`Error::Backend`] if a server or the network failed, or
     /// if the key holds anything but a versioned value.
     pub fn read(&self) -> Result<Option<Snapshot<T>>, Error> {
-        let (op, outcome) =
-            self.access(|request, _| Ok(request.read())).inspect_err(report_failure)?;
-        let snapshot = outcome.read(&op).inspect_err(report_failure)?.map(
-            |StoredValue { value, version, .. }| {
-                let value = self.codec.decode(&op.key, &value)?;
-                Ok(Snapshot::new(value, version))
-            },
-        );
-        snapshot.transpose().inspect_err(report_failure)
+        gate(|| {
+            let (client, request, cached) = self.validate()?;
+            let inner = client.inner();
+            let stored = complete(&inner.state.clock, access::read(inner, request, cached))?;
+            let Some(stored) = stored else { return Ok(None) };
+            Ok(Some(Snapshot::new(self.codec.decode(&request.key, &stored.value)?, stored.version)))
+        })
     }
 
     /// Changes the value by `change`, which gets a copy to modify. The modified copy is written if the value is still
@@ -99,6 +99,9 @@ impl<T> Versioned<T> {
     /// Concurrent updates of this client continue on each other's copies, and one write commits several of them. Each
     /// returns after the write that contains its change. A `change` that takes more than 1 ms no longer holds up the others,
     /// and is called again if one of them was faster.
+    ///
+    /// `change` may therefore see a value that is never stored. Its error counts only once that value is confirmed, but a panic
+    /// cannot wait for that, so return an error where you would panic.
     ///
     /// An update of the same key inside of `change` fails with [`Error::WouldDeadlock`].
     ///
@@ -124,25 +127,12 @@ impl<T> Versioned<T> {
     /// [`Error::MaybeCommitted`] if a reply was lost and the current value does not show whether the write took effect, or if
     /// too few replicas [confirmed](Self::confirm) it;
     /// [`Error::Decode`], [`Error::Encode`], [`Error::Backend`], [`Error::Config`], [`Error::Closed`].
-    pub fn update<R, E, F>(&self, mut change: F) -> Result<R, E>
+    pub fn update<R, E, F>(&self, change: F) -> Result<R, E>
     where
         F: FnMut(&mut T) -> Result<R, E>,
         E: From<Error>,
     {
-        let mut session = self.begin().inspect_err(report_failure)?;
-        loop {
-            let (outcome, left) = match session.next_copy().inspect_err(report_failure)? {
-                None => (None, Change::Nothing),
-                Some(mut copy) => match session.body.run::<F, _>(|| change(&mut copy)) {
-                    Ok(output) => (Some(Ok(output)), session.change(Some(&copy))),
-                    Err(own) => (Some(Err(own)), Change::Nothing),
-                },
-            };
-            if session.commit(left)? {
-                let not_found = || Error::NotFound { key: session.request.key.clone() };
-                return outcome.ok_or_else(not_found).inspect_err(report_failure)?;
-            }
-        }
+        report(self.run_update(change))?
     }
 
     /// As [`update`](Self::update), with `default` as the value to change if there is none.
@@ -154,8 +144,7 @@ impl<T> Versioned<T> {
         F: FnMut(&mut T) -> Result<R, E>,
         E: From<Error>,
     {
-        let with_default = self.clone().default(default);
-        with_default.update(change)
+        report(self.clone().default(default).run_update(change))?
     }
 
     /// As [`update`](Self::update), for values that may be missing: `change` gets `None` if there is no value, and
@@ -180,19 +169,21 @@ impl<T> Versioned<T> {
         F: FnMut(&mut Option<T>) -> Result<R, E>,
         E: From<Error>,
     {
-        let mut session = self.begin().inspect_err(report_failure)?;
-        loop {
-            let mut copy = session.next_copy().inspect_err(report_failure)?;
-            let outcome = session.body.run::<F, _>(|| change(&mut copy));
-            let left = match &outcome {
-                Ok(_) => session.change(copy.as_ref()),
-                Err(_) => Change::Nothing,
-            };
-            drop(copy);
-            if session.commit(left)? {
-                return outcome;
+        gate(|| {
+            let mut session = self.begin()?;
+            loop {
+                let mut copy = session.next_copy()?;
+                let outcome = session.body.run::<F, _>(|| change(&mut copy));
+                let left = match &outcome {
+                    Ok(_) => session.change(copy.as_ref()),
+                    Err(_) => Change::Nothing,
+                };
+                drop(copy);
+                if session.commit(left)? {
+                    return Ok(outcome);
+                }
             }
-        }
+        })?
     }
 
     /// Writes `value` if the version is still `version`, and returns the new version.
@@ -216,7 +207,7 @@ impl<T> Versioned<T> {
     /// lost and the current value does not show whether the write took effect; [`Error::Encode`], [`Error::Backend`],
     /// [`Error::Config`], [`Error::Closed`].
     pub fn compare_and_set(&self, value: &T, version: u64) -> Result<u64, Error> {
-        self.write(|request, id| Ok(request.swap(self.encoded(value)?, version, id)))
+        report(self.write(|request, id| Ok(request.swap(self.encoded(value)?, version, id))))
     }
 
     /// Writes `value` if there is none, and returns its version.
@@ -224,7 +215,7 @@ impl<T> Versioned<T> {
     /// # Errors
     /// As [`compare_and_set`](Self::compare_and_set); [`Error::Conflict`] if there is a value.
     pub fn create(&self, value: &T) -> Result<u64, Error> {
-        self.write(|request, id| Ok(request.create(self.encoded(value)?, id)))
+        report(self.write(|request, id| Ok(request.create(self.encoded(value)?, id))))
     }
 
     /// Writes `value` over any other versioned value, and returns its version, which is greater than the one before.
@@ -235,7 +226,7 @@ impl<T> Versioned<T> {
     /// # Errors
     /// As [`compare_and_set`](Self::compare_and_set), without [`Error::Conflict`].
     pub fn overwrite(&self, value: &T) -> Result<u64, Error> {
-        self.write(|request, id| Ok(request.overwrite(self.encoded(value)?, id)))
+        report(self.write(|request, id| Ok(request.overwrite(self.encoded(value)?, id))))
     }
 
     /// Removes the value if the version is still `version`.
@@ -253,7 +244,7 @@ impl<T> Versioned<T> {
     /// # Errors
     /// As [`compare_and_set`](Self::compare_and_set).
     pub fn remove(&self, version: u64) -> Result<(), Error> {
-        self.write(|request, _| Ok(request.remove(version))).map(drop)
+        report(self.write(|request, _| Ok(request.remove(version))).map(drop))
     }
 
     /// Returns the value's key, prefix included.
@@ -261,7 +252,7 @@ impl<T> Versioned<T> {
     /// # Errors
     /// [`Error::Config`] if the key or an option makes no sense.
     pub fn key(&self) -> Result<&Key, Error> {
-        self.request.as_ref().map(|request| &request.key).map_err(Clone::clone)
+        report(self.request.as_ref().map(|request| &request.key).map_err(Clone::clone))
     }
 
     pub(crate) fn new(client: &Client, key: Result<Key, Error>, codec: Codec<T>) -> Self {
@@ -296,27 +287,35 @@ impl<T> Versioned<T> {
         Ok(self.codec.encode(self.key()?, value)?.into())
     }
 
+    /// Returns the last result of `change`. The outer error is the library's.
+    fn run_update<R, E, F>(&self, mut change: F) -> Result<Result<R, E>, Error>
+    where
+        F: FnMut(&mut T) -> Result<R, E>,
+    {
+        let mut session = self.begin()?;
+        loop {
+            let (outcome, left) = match session.next_copy()? {
+                None => (None, Change::Nothing),
+                Some(mut copy) => match session.body.run::<F, _>(|| change(&mut copy)) {
+                    Ok(output) => (Some(Ok(output)), session.change(Some(&copy))),
+                    Err(own) => (Some(Err(own)), Change::Nothing),
+                },
+            };
+            if session.commit(left)? {
+                let not_found = || Error::NotFound { key: session.request.key.clone() };
+                return outcome.ok_or_else(not_found);
+            }
+        }
+    }
+
     fn write(
         &self,
         op: impl FnOnce(&ValueRequest, WriteId) -> Result<ValueOp, Error>,
     ) -> Result<u64, Error> {
-        let (op, outcome) = self.access(op).inspect_err(report_failure)?;
-        outcome.written(&op).inspect_err(report_failure)
-    }
-
-    fn access(
-        &self,
-        op: impl FnOnce(&ValueRequest, WriteId) -> Result<ValueOp, Error>,
-    ) -> Result<(ValueOp, ValueOutcome), Error> {
         let (client, request, cached) = self.validate()?;
-        let op = op(request, WriteId::from_seed(client.inner().state.next_seed()))?;
         let inner = client.inner();
-        let outcome = complete(&inner.state.clock, access(inner, request, op.clone()))?;
-        cached.observe(&outcome.known(&op));
-        if let Some(write) = outcome.as_write(&op) {
-            write.record();
-        }
-        Ok((op, outcome))
+        let op = op(request, WriteId::from_seed(inner.state.next_seed()))?;
+        complete(&inner.state.clock, access::write(inner, request, cached, op))
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use pin_project_lite::pin_project;
-use tairlock_core::macro_support::nested_update::Body;
+use tairlock_core::scope::nested_update::Body;
 
 use super::retry::{RetryLoop, UpdateLoop};
 use crate::{Client, ValueSet, value::several::SeveralLoop};

@@ -10,7 +10,7 @@ use std::{
 };
 
 use pin_project_lite::pin_project;
-use tairlock_core::macro_support::reentrancy::HeldScope;
+use tairlock_core::scope::reentrancy::HeldScope;
 
 use super::held::{Acquirable, HeldLocks};
 use crate::Error;

@@ -6,28 +6,26 @@
 use std::{
     fmt,
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, OnceLock},
     task::{Context, Poll},
 };
 
-use tairlock_core::macro_support::effects::report_unknown;
+use tairlock_core::scope::effects::FinishingCall;
 
 use crate::{
+    Key,
     client::scoped_default::inherit_default,
     runtime::{BoxFuture, Spawner},
 };
 
 /// The means by which a body reports that it has started.
 #[derive(Debug)]
-pub struct Begun(Arc<AtomicBool>);
+pub struct Begun(Arc<OnceLock<FinishingCall>>);
 
 impl Begun {
-    /// From now on the call runs to its end, even without its caller.
+    /// From now on the call runs to its end, even without its caller, unless attributes below `#[run_once]` are still waiting.
     pub fn mark(&self) {
-        self.0.store(true, Ordering::Relaxed);
+        self.0.get_or_init(FinishingCall::current);
     }
 }
 
@@ -36,9 +34,9 @@ pub fn finish_on_cancel<F>(call: impl FnOnce(Begun) -> F) -> FinishOnCancel<F::O
 where
     F: Future + Send + 'static, // `on_cancel = finish` may move the body to another task
 {
-    let has_begun = Arc::<AtomicBool>::default();
-    let call = inherit_default(Box::pin(call(Begun(Arc::clone(&has_begun)))));
-    FinishOnCancel { call: Some(call), has_begun, spawner: Spawner::current() }
+    let (begun, enclosing_lock) = (Arc::default(), FinishingCall::enclosing_lock());
+    let call = inherit_default(Box::pin(call(Begun(Arc::clone(&begun)))));
+    FinishOnCancel { call: Some(call), begun, enclosing_lock, spawner: Spawner::current() }
 }
 
 /// The future of [`finish_on_cancel`].
@@ -46,7 +44,8 @@ where
 pub struct FinishOnCancel<T: 'static> {
     /// `None` once the call has returned or panicked.
     call: Option<BoxFuture<'static, T>>,
-    has_begun: Arc<AtomicBool>,
+    begun: Arc<OnceLock<FinishingCall>>,
+    enclosing_lock: Option<Key>,
     /// The runtime of the call. The drop may happen on a thread that has none.
     spawner: Spawner,
 }
@@ -68,10 +67,9 @@ impl<T> Future for FinishOnCancel<T> {
 
 impl<T> Drop for FinishOnCancel<T> {
     fn drop(&mut self) {
-        if let Some(call) = self.call.take().filter(|_| self.has_begun.load(Ordering::Relaxed)) {
-            // A body under `once` times this call out and returns an error, while the call goes on and charges a card. If that
-            // error meant "nothing was done", the next caller would charge again.
-            report_unknown();
+        if let Some(call) = self.call.take()
+            && self.begun.get().is_some_and(|it| it.on_cancel(self.enclosing_lock.as_ref()))
+        {
             self.spawner.spawn(Box::pin(async move { drop(call.await) }));
         }
     }
@@ -79,6 +77,6 @@ impl<T> Drop for FinishOnCancel<T> {
 
 impl<T> fmt::Debug for FinishOnCancel<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FinishOnCancel").field("has_begun", &self.has_begun).finish_non_exhaustive()
+        f.debug_struct("FinishOnCancel").field("begun", &self.begun).finish_non_exhaustive()
     }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use event_listener::EventListener;
-use tairlock_core::macro_support::reentrancy::{HeldScope, enter};
+use tairlock_core::scope::reentrancy::{HeldScope, enter};
 
 use crate::{Error, Lease, Leases, Lock, LockAll, LockGuard, LockGuards};
 

@@ -79,7 +79,7 @@ pin_project! {
         // In this order: the body is dropped before the locks.
         Acquiring { body: F, locks: BoxedLocks<V>, policy: FailurePolicy<T, O> },
         Running { #[pin] body: Fut, locks: BoxedLocks<V>, policy: FailurePolicy<T, O> },
-        Releasing { output: T, locks: BoxedLocks<V>, policy: FailurePolicy<T, O> },
+        Releasing { output: T, locks: BoxedLocks<V>, policy: FailurePolicy<T, O>, is_final: bool },
         Finished,
     }
 }
@@ -148,15 +148,20 @@ where
                     }
                     let output = ready!(body.poll(cx));
                     drop(scope);
+                    let is_final = policy.on_body_end(|| locks.as_mut().poll_lost(cx).is_pending());
                     let HoldTaken::Running { locks, policy, .. } =
                         self.as_mut().project_replace(Self::Finished)
                     else {
                         unreachable!("{UNCHANGED}")
                     };
-                    self.set(Self::Releasing { output, locks, policy });
+                    self.set(Self::Releasing { output, locks, policy, is_final });
                 }
-                HoldView::Releasing { locks, .. } => {
-                    let lost = ready!(locks.as_mut().poll_release(cx));
+                HoldView::Releasing { locks, policy, is_final, .. } => {
+                    let lost = match locks.as_mut().poll_release(cx) {
+                        Poll::Ready(lost) => lost,
+                        Poll::Pending if *is_final && policy.is_cancelled() => None,
+                        Poll::Pending => return Poll::Pending,
+                    };
                     let HoldTaken::Releasing { output, policy, .. } =
                         self.as_mut().project_replace(Self::Finished)
                     else {

@@ -44,6 +44,7 @@ pub use self::{
 use crate::{Client, Error, Lock, LockAll, client::default::default_client};
 pub use crate::{
     Values,
+    driver::{gate, report},
     value::several::{SeveralLoop, several_loop},
 };
 

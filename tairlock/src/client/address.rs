@@ -5,7 +5,7 @@ use tairlock_core::{
     driver::redis::deployment::{Deployment, Environment},
 };
 
-use crate::{Client, ClientBuilder, ConfigError, Error};
+use crate::{Client, ClientBuilder, ConfigError, Error, driver::report};
 
 impl Client {
     /// Connects to the servers that `TAIRLOCK_URL` names. [`ClientBuilder::env`] lists all variables.
@@ -17,7 +17,7 @@ impl Client {
     /// # Cancel safety
     /// The connections are closed if the future is dropped.
     pub async fn from_env() -> Result<Self, Error> {
-        Self::builder().env().build().await
+        report(Self::builder().env().build().await)
     }
 }
 

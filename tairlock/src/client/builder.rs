@@ -9,7 +9,11 @@ use tairlock_core::{
     options::{CommandSet, WaitMode},
 };
 
-use crate::{Client, ConfigError, Confirm, Error, IntoLabel, Operation, runtime::Runtime};
+use crate::{
+    Client, ConfigError, Confirm, Error, IntoLabel, Operation,
+    driver::{gate, report},
+    runtime::Runtime,
+};
 
 /// Builds a [`Client`]. Begin with [`Client::builder`].
 ///
@@ -149,11 +153,14 @@ impl ClientBuilder {
     /// # Cancel safety
     /// The connections are closed if the future is dropped.
     pub async fn build(self) -> Result<Client, Error> {
-        let client = self.client()?;
-        let failed = |error| Error::Backend { key: None, operation: Operation::Connect, error };
-        Runtime::try_current().map_err(failed)?;
-        client.inner().backend.ensure_connected().await.map_err(failed)?;
-        Ok(client)
+        gate(async {
+            let client = self.client()?;
+            let failed = |error| Error::Backend { key: None, operation: Operation::Connect, error };
+            Runtime::try_current().map_err(failed)?;
+            client.inner().backend.ensure_connected().await.map_err(failed)?;
+            Ok(client)
+        })
+        .await
     }
 
     /// Returns the client without waiting for a connection, so that a service can start while its server is down.
@@ -165,7 +172,7 @@ impl ClientBuilder {
     /// # Errors
     /// [`Error::Config`] if the address, an option, a variable or a file that a variable names is invalid.
     pub fn build_lazy(self) -> Result<Client, Error> {
-        Ok(self.client()?)
+        report(self.client().map_err(Error::from))
     }
 
     pub(crate) fn with_target(mut self, target: BackendFactory) -> Self {

@@ -11,6 +11,7 @@ use tairlock_core::{
 use crate::{
     Client, ClientBuilder, ConfigError, Error,
     client::builder::BuildContext,
+    driver::report,
     network::{AsyncNetwork, GivenConnection, raw::RawConnection},
     runtime::AsyncIo,
 };
@@ -42,7 +43,7 @@ impl Client {
     /// # Cancel safety
     /// The connection is closed if the future is dropped.
     pub async fn connect(url: impl AsRef<str>) -> Result<Self, Error> {
-        Self::builder().url(url).build().await
+        report(Self::builder().url(url).build().await)
     }
 }
 

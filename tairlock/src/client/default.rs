@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use super::scoped_default::scoped_default;
-use crate::{Client, ConfigError, Error};
+use crate::{Client, ConfigError, Error, driver::report};
 
 static DEFAULT: OnceLock<Client> = OnceLock::new();
 
@@ -19,7 +19,7 @@ static DEFAULT: OnceLock<Client> = OnceLock::new();
 /// # Errors
 /// [`ConfigError::DefaultAlreadySet`] the second time; the first client stays.
 pub fn set_default(client: Client) -> Result<(), Error> {
-    DEFAULT.set(client).map_err(|_| ConfigError::DefaultAlreadySet.into())
+    report(DEFAULT.set(client).map_err(|_| ConfigError::DefaultAlreadySet.into()))
 }
 
 /// Returns the default client.
@@ -27,5 +27,5 @@ pub fn set_default(client: Client) -> Result<(), Error> {
 /// # Errors
 /// [`Error::NoDefaultClient`] before [`set_default`].
 pub fn default_client() -> Result<Client, Error> {
-    scoped_default().or_else(|| DEFAULT.get().cloned()).ok_or(Error::NoDefaultClient)
+    report(scoped_default().or_else(|| DEFAULT.get().cloned()).ok_or(Error::NoDefaultClient))
 }

@@ -7,7 +7,10 @@ use tairlock_core::{
     driver::{check_health, doctor},
 };
 
-use crate::{Client, Error, driver::complete};
+use crate::{
+    Client, Error,
+    driver::{complete, report},
+};
 
 impl Client {
     /// Checks within `timeout` that this client can get a lock now. Use it for a readiness probe.
@@ -38,7 +41,7 @@ impl Client {
     /// # Cancel safety
     /// A check that is dropped, like one that fails, may leave its key. That key expires after 10 s, and delays no other check.
     pub async fn check_health(&self, timeout: Duration) -> Result<(), Error> {
-        complete(&self.inner().state.clock, check_health(self.inner(), timeout)).await
+        report(complete(&self.inner().state.clock, check_health(self.inner(), timeout)).await)
     }
 
     /// Reports what the server will not do for this client, what a crash or a failover can take from its locks, and the
@@ -70,6 +73,6 @@ impl Client {
     /// # Cancel safety
     /// A dropped future may leave keys of the trial, which expire by themselves.
     pub async fn doctor(&self) -> Result<Report, Error> {
-        complete(&self.inner().state.clock, doctor(self.inner())).await
+        report(complete(&self.inner().state.clock, doctor(self.inner())).await)
     }
 }

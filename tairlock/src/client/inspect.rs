@@ -1,9 +1,12 @@
 //! [`Client::inspect`], [`Client::status`], [`Client::force_release`] and their relatives: the holders of a lock, its
 //! waiters, and their removal.
 
-use tairlock_core::{driver::inspect, macro_support::effects::report_failure};
+use tairlock_core::driver::inspect;
 
-use crate::{Client, Error, Holder, LockSnapshot, driver::complete};
+use crate::{
+    Client, Error, Holder, LockSnapshot,
+    driver::{complete, gate},
+};
 
 impl Client {
     /// Returns the holder of the lock `key` at this moment; `None` if it is free.
@@ -29,8 +32,11 @@ impl Client {
     /// # Cancel safety
     /// The call only reads.
     pub async fn inspect(&self, key: impl AsRef<[u8]>) -> Result<Option<Holder>, Error> {
-        let (inner, key) = (self.inner(), self.key(key.as_ref()).inspect_err(report_failure)?);
-        complete(&inner.state.clock, inspect::holder(inner, key)).await.inspect_err(report_failure)
+        gate(async {
+            let (inner, key) = (self.inner(), self.key(key.as_ref())?);
+            complete(&inner.state.clock, inspect::holder(inner, key)).await
+        })
+        .await
     }
 
     /// Returns the lock `key` as it is at this moment: its kind, all of its holders, and its waiters in their order.
@@ -57,8 +63,11 @@ impl Client {
     /// # Cancel safety
     /// The call only reads.
     pub async fn status(&self, key: impl AsRef<[u8]>) -> Result<LockSnapshot, Error> {
-        let (inner, key) = (self.inner(), self.key(key.as_ref()).inspect_err(report_failure)?);
-        complete(&inner.state.clock, inspect::status(inner, key)).await.inspect_err(report_failure)
+        gate(async {
+            let (inner, key) = (self.inner(), self.key(key.as_ref())?);
+            complete(&inner.state.clock, inspect::status(inner, key)).await
+        })
+        .await
     }
 
     /// Returns the number of clients that wait in the server's queue for the lock `key`.
@@ -81,8 +90,11 @@ impl Client {
     /// # Cancel safety
     /// The call only reads.
     pub async fn waiters(&self, key: impl AsRef<[u8]>) -> Result<u64, Error> {
-        let (inner, key) = (self.inner(), self.key(key.as_ref()).inspect_err(report_failure)?);
-        complete(&inner.state.clock, inspect::waiters(inner, key)).await.inspect_err(report_failure)
+        gate(async {
+            let (inner, key) = (self.inner(), self.key(key.as_ref())?);
+            complete(&inner.state.clock, inspect::waiters(inner, key)).await
+        })
+        .await
     }
 
     /// Releases the lock `key` of `holder` alone, and returns whether it still held it. Another holder is never touched.
@@ -115,10 +127,11 @@ impl Client {
         key: impl AsRef<[u8]>,
         holder: &Holder,
     ) -> Result<bool, Error> {
-        let (inner, key) = (self.inner(), self.key(key.as_ref()).inspect_err(report_failure)?);
-        complete(&inner.state.clock, inspect::force_release_holder(inner, key, holder))
-            .await
-            .inspect_err(report_failure)
+        gate(async {
+            let (inner, key) = (self.inner(), self.key(key.as_ref())?);
+            complete(&inner.state.clock, inspect::force_release_holder(inner, key, holder)).await
+        })
+        .await
     }
 
     /// Releases the lock `key` of any holder, and returns that holder; `None` if the lock was free. Of a read/write lock or
@@ -148,9 +161,10 @@ impl Client {
     /// # Cancel safety
     /// If the future is dropped, the lock may be released or not.
     pub async fn force_release(&self, key: impl AsRef<[u8]>) -> Result<Option<Holder>, Error> {
-        let (inner, key) = (self.inner(), self.key(key.as_ref()).inspect_err(report_failure)?);
-        complete(&inner.state.clock, inspect::force_release(inner, key))
-            .await
-            .inspect_err(report_failure)
+        gate(async {
+            let (inner, key) = (self.inner(), self.key(key.as_ref())?);
+            complete(&inner.state.clock, inspect::force_release(inner, key)).await
+        })
+        .await
     }
 }

@@ -1,8 +1,11 @@
 //! [`Client::resume`]: a detached lease becomes a guard again.
 
-use tairlock_core::{driver::resume, macro_support::effects::report_failure};
+use tairlock_core::driver::resume;
 
-use crate::{Client, DetachedLease, Error, LockGuard, WriteGuard, driver::complete};
+use crate::{
+    Client, DetachedLease, Error, LockGuard, WriteGuard,
+    driver::{complete, gate, report},
+};
 
 impl Client {
     /// Makes a guard of a detached lease of any kind of lock, which this client then renews.
@@ -35,11 +38,9 @@ impl Client {
     /// # Cancel safety
     /// If the future is dropped, the lock may be resumed, and is then released in the background.
     pub async fn resume(&self, lease: DetachedLease) -> Result<LockGuard, Error> {
-        let inner = self.inner();
-        complete(&inner.state.clock, resume(inner, lease))
-            .await
-            .inspect_err(report_failure)
-            .map(LockGuard)
+        report(
+            complete(&self.inner().state.clock, resume(self.inner(), lease)).await.map(LockGuard),
+        )
     }
 
     /// Makes a guard of the detached lease of a writer, which can become a reader again ([`WriteGuard::downgrade`]).
@@ -59,8 +60,6 @@ impl Client {
     /// # Cancel safety
     /// As [`Client::resume`].
     pub async fn resume_writer(&self, lease: DetachedLease) -> Result<WriteGuard, Error> {
-        self.resume(lease.checked_writer().map_err(Error::from).inspect_err(report_failure)?)
-            .await
-            .map(WriteGuard::new)
+        gate(async { self.resume(lease.checked_writer()?).await.map(WriteGuard::new) }).await
     }
 }

@@ -4,7 +4,7 @@ use std::ops::Deref;
 
 use tairlock_core::election::Term;
 
-use crate::{Error, LockGuard, ReleaseOutcome};
+use crate::{Error, LockGuard, ReleaseOutcome, driver::report};
 
 /// A term of this candidate: it leads while the guard lives. The term is renewed in the background, and dropping the guard
 /// resigns.
@@ -37,7 +37,7 @@ impl TermGuard {
     /// # Cancel safety
     /// The term ends when this is called. If the future is dropped, the release is sent again in the background.
     pub async fn resign(self) -> Result<ReleaseOutcome, Error> {
-        self.guard.release().await
+        report(self.guard.release().await)
     }
 }
 

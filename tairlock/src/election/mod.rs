@@ -9,13 +9,15 @@ use std::time::Duration;
 use tairlock_core::{
     driver::election,
     election::{campaign, payload_label},
-    macro_support::effects::report_failure,
     options::LockOptions,
     telemetry::record_rejected,
 };
 
 use self::guard::TermGuard;
-use crate::{Client, ConfigError, Confirm, Error, Key, Leader, LockGuard, driver::complete};
+use crate::{
+    Client, ConfigError, Confirm, Error, Key, Leader, LockGuard,
+    driver::{complete, gate},
+};
 
 /// An election: of all candidates, on all machines, one leads at a time.
 ///
@@ -74,16 +76,13 @@ impl Election {
     /// # Cancel safety
     /// If the future is dropped, the candidate leaves the election. A term that began meanwhile ends in the background.
     pub async fn campaign(&self) -> Result<TermGuard, Error> {
-        let inner = self.client.inner();
-        let options = self
-            .options
-            .clone()
-            .inspect_err(|error| record_rejected(None, error))
-            .inspect_err(report_failure)?;
-        let guard = complete(&inner.state.clock, election::campaign(inner, options))
-            .await
-            .inspect_err(report_failure)?;
-        Ok(TermGuard::new(LockGuard(guard)))
+        gate(async {
+            let inner = self.client.inner();
+            let options = self.options.clone().inspect_err(|error| record_rejected(None, error))?;
+            let guard = complete(&inner.state.clock, election::campaign(inner, options)).await?;
+            Ok(TermGuard::new(LockGuard(guard)))
+        })
+        .await
     }
 
     /// Returns the leader at this moment; `None` if there is none.
@@ -98,13 +97,11 @@ impl Election {
     /// # Cancel safety
     /// The call only reads.
     pub async fn leader(&self) -> Result<Option<Leader>, Error> {
-        let inner = self.client.inner();
-        complete(
-            &inner.state.clock,
-            election::leader(inner, self.key().inspect_err(report_failure)?),
-        )
+        gate(async {
+            let inner = self.client.inner();
+            complete(&inner.state.clock, election::leader(inner, self.key()?)).await
+        })
         .await
-        .inspect_err(report_failure)
     }
 
     /// Sets the payload that others read from [`Leader::payload`] while this candidate leads, for example its address: 1 to

@@ -14,7 +14,7 @@ use futures_util::{
 use tairlock_core::driver::election::Observer;
 
 use super::Election;
-use crate::{Error, Key, Leadership, Operation};
+use crate::{Error, Key, Leadership, Operation, driver::report};
 
 /// The changes of an election: the present result first, then each new one.
 ///
@@ -49,11 +49,12 @@ impl Election {
     /// # Errors
     /// [`Error::Config`] for an invalid name or option; [`Error::Closed`].
     pub fn observe(&self) -> Result<LeaderObserver, Error> {
-        let key = self.key()?.clone();
-        let observer = Observer::new(self.client.inner(), key.clone())?;
-        let changes =
-            unfold(Some(observer), |observer| async move { next(observer?).await }).fuse();
-        Ok(LeaderObserver { key, changes: Box::pin(changes) })
+        report(self.key().and_then(|key| {
+            let observer = Observer::new(self.client.inner(), key.clone())?;
+            let changes =
+                unfold(Some(observer), |observer| async move { next(observer?).await }).fuse();
+            Ok(LeaderObserver { key: key.clone(), changes: Box::pin(changes) })
+        }))
     }
 }
 

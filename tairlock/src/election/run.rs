@@ -8,7 +8,7 @@ use std::{
 use futures_util::future::{Either, select};
 
 use super::Election;
-use crate::{Error, Term};
+use crate::{Error, Term, driver::gate};
 
 impl Election {
     /// Runs `body` while this candidate leads, and returns its output. After a lost term, it waits for the next one and runs
@@ -38,26 +38,29 @@ impl Election {
     where
         F: Future<Output = T>,
     {
-        loop {
-            let guard = self.campaign().await?;
-            let output = {
-                let lease = guard.lease();
-                let work = pin!(lease.keep_key_during(|| body(guard.term().clone())));
-                let lost = pin!(guard.lost());
-                // The loss comes first: work that ends after it counts as interrupted.
-                let mut first = pin!(select(lost, work));
-                match poll_fn(|cx| lease.keep_key_during(|| first.as_mut().poll(cx))).await {
-                    Either::Left(_) => None,
-                    Either::Right((output, _)) => Some(output),
+        gate(async {
+            loop {
+                let guard = self.campaign().await?;
+                let output = {
+                    let lease = guard.lease();
+                    let work = pin!(lease.keep_key_during(|| body(guard.term().clone())));
+                    let lost = pin!(guard.lost());
+                    // The loss comes first: work that ends after it counts as interrupted.
+                    let mut first = pin!(select(lost, work));
+                    match poll_fn(|cx| lease.keep_key_during(|| first.as_mut().poll(cx))).await {
+                        Either::Left(_) => None,
+                        Either::Right((output, _)) => Some(output),
+                    }
+                };
+                // The body may have blocked its thread while the term was lost.
+                let output = output.filter(|_| guard.is_held());
+                if let Some(output) = output {
+                    // The term covered the work, so no outcome of the release matters. If it fails, the term ends with its TTL.
+                    _ = guard.resign().await;
+                    return Ok(output);
                 }
-            };
-            // The body may have blocked its thread while the term was lost.
-            let output = output.filter(|_| guard.is_held());
-            if let Some(output) = output {
-                // The term covered the work, so no outcome of the release matters. If it fails, the term ends with its TTL.
-                _ = guard.resign().await;
-                return Ok(output);
             }
-        }
+        })
+        .await
     }
 }

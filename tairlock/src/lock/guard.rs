@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use tairlock_core::{
-    driver::Guard,
-    macro_support::{effects::report_failure, reentrancy::HeldLease},
-};
+use tairlock_core::{driver::Guard, scope::reentrancy::HeldLease};
 
-use crate::{DetachedLease, Error, Key, Lease, LeaseState, LossReason, ReleaseOutcome};
+use crate::{
+    DetachedLease, Error, Key, Lease, LeaseState, LossReason, ReleaseOutcome, driver::report,
+};
 
 /// A held lock. Its lease is renewed in the background, and dropping the guard releases the lock.
 ///
@@ -101,7 +100,7 @@ impl LockGuard {
     /// # Cancel safety
     /// The extension goes on if the future is dropped.
     pub async fn extend(&self, ttl: Duration) -> Result<Duration, Error> {
-        self.0.extend(ttl).await.inspect_err(report_failure)
+        report(self.0.extend(ttl).await)
     }
 
     /// Ends the guard without releasing the lock, and returns the lease as a value for [`Client::resume`].
@@ -116,7 +115,7 @@ impl LockGuard {
     ///
     /// [`Client::resume`]: crate::Client::resume
     pub fn detach(mut self) -> Result<DetachedLease, Error> {
-        self.0.detach().inspect_err(report_failure)
+        report(self.0.detach())
     }
 
     /// Releases the lock, and returns the outcome.
@@ -128,7 +127,7 @@ impl LockGuard {
     /// # Cancel safety
     /// The lease ends when this is called. If the future is dropped, the release is sent again in the background.
     pub async fn release(mut self) -> Result<ReleaseOutcome, Error> {
-        self.0.release().await.inspect_err(report_failure)
+        report(self.0.release().await)
     }
 
     /// Drops guards, the last one first.

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use tairlock_core::{
     driver::{acquire, inspect, try_acquire},
     lease::holders::Holders,
-    macro_support::effects::report_failure,
     options::LockOptions,
     telemetry::record_rejected,
 };
@@ -18,7 +17,7 @@ use tairlock_core::{
 use self::guard::LockGuard;
 use crate::{
     ConfigError, Error,
-    driver::{ClientCore, complete},
+    driver::{ClientCore, complete, gate},
 };
 
 /// A lock that can be acquired: its key and its options.
@@ -66,11 +65,11 @@ impl Lock {
     /// The future can be dropped at any await. A key that it left on the server is released in the background, and
     /// expires with its TTL at the latest.
     pub async fn acquire(&self) -> Result<LockGuard, Error> {
-        let (inner, options) = self.validate().inspect_err(report_failure)?;
-        complete(&inner.state.clock, acquire(inner, options))
-            .await
-            .inspect_err(report_failure)
-            .map(LockGuard)
+        gate(async {
+            let (inner, options) = self.validate()?;
+            complete(&inner.state.clock, acquire(inner, options)).await.map(LockGuard)
+        })
+        .await
     }
 
     /// Acquires the lock if it is free now. `Ok(None)` means that another holder has it.
@@ -81,11 +80,11 @@ impl Lock {
     /// # Cancel safety
     /// As [`Lock::acquire`].
     pub async fn try_acquire(&self) -> Result<Option<LockGuard>, Error> {
-        let (inner, options) = self.validate().inspect_err(report_failure)?;
-        Ok(complete(&inner.state.clock, try_acquire(inner, options))
-            .await
-            .inspect_err(report_failure)?
-            .map(LockGuard))
+        gate(async {
+            let (inner, options) = self.validate()?;
+            Ok(complete(&inner.state.clock, try_acquire(inner, options)).await?.map(LockGuard))
+        })
+        .await
     }
 
     pub(crate) const fn new(
@@ -107,10 +106,8 @@ impl Lock {
 
     /// Returns the holders of a lock with permits at this moment.
     async fn holders(&self) -> Result<Holders, Error> {
-        let (inner, options) = self.parts().inspect_err(report_failure)?;
-        complete(&inner.state.clock, inspect::holders(inner, options))
-            .await
-            .inspect_err(report_failure)
+        let (inner, options) = self.parts()?;
+        complete(&inner.state.clock, inspect::holders(inner, options)).await
     }
 
     /// Returns the options of a lock of `client`.

@@ -2,15 +2,12 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
-use tairlock_core::{
-    driver::acquire_set, lease::set::LockSet, macro_support::effects::report_failure,
-    telemetry::record_rejected,
-};
+use tairlock_core::{driver::acquire_set, lease::set::LockSet, telemetry::record_rejected};
 
 use super::guard::LockGuard;
 use crate::{
     Error, Leases, ReleaseOutcome,
-    driver::{ClientCore, complete},
+    driver::{ClientCore, complete, report},
 };
 
 /// Several locks that are acquired together: all or none, in the same order for every caller. See
@@ -49,7 +46,7 @@ impl LockAll {
     /// # Cancel safety
     /// As [`Lock::acquire`](crate::Lock::acquire).
     pub async fn acquire(&self) -> Result<LockGuards, Error> {
-        self.acquire_all().await.inspect_err(report_failure)
+        report(self.acquire_all().await)
     }
 
     /// Acquires all locks if all are free now. `Ok(None)` means that another holder has one of them.
@@ -60,11 +57,11 @@ impl LockAll {
     /// # Cancel safety
     /// As [`Lock::acquire`](crate::Lock::acquire).
     pub async fn try_acquire(&self) -> Result<Option<LockGuards>, Error> {
-        match self.clone().wait(Duration::ZERO).acquire_all().await {
+        report(match self.clone().wait(Duration::ZERO).acquire_all().await {
             Ok(guards) => Ok(Some(guards)),
             Err(Error::Busy { .. } | Error::WouldDeadlock { .. }) => Ok(None),
-            Err(error) => Err(error).inspect_err(report_failure),
-        }
+            Err(error) => Err(error),
+        })
     }
 
     async fn acquire_all(&self) -> Result<LockGuards, Error> {
@@ -122,7 +119,7 @@ impl LockGuards {
     /// # Cancel safety
     /// As [`LockGuard::release`].
     pub async fn release(self) -> Result<Vec<ReleaseOutcome>, Error> {
-        self.release_each().await.into_iter().collect::<Result<_, _>>().inspect_err(report_failure)
+        report(self.release_each().await.into_iter().collect())
     }
 
     pub(crate) fn guards(&self) -> &[LockGuard] {

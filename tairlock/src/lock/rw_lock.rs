@@ -2,15 +2,12 @@
 
 use std::{ops::Deref, sync::Arc};
 
-use tairlock_core::{
-    lease::holders::Holders, macro_support::effects::report_failure, options::LockOptions,
-    token::permits::Permits,
-};
+use tairlock_core::{lease::holders::Holders, options::LockOptions, token::permits::Permits};
 
 use super::{Lock, guard::LockGuard};
 use crate::{
     DetachedLease, Error, ReleaseOutcome,
-    driver::{ClientCore, complete},
+    driver::{ClientCore, complete, gate, report},
 };
 
 /// A lock that one writer or any number of readers can hold. See [`Client::rw_lock`](crate::Client::rw_lock).
@@ -51,7 +48,7 @@ impl RwLock {
     /// # Cancel safety
     /// As [`Lock::acquire`].
     pub async fn read(&self) -> Result<LockGuard, Error> {
-        self.reader().acquire().await
+        report(self.reader().acquire().await)
     }
 
     /// Acquires the lock for writing, and waits while another client holds it.
@@ -62,7 +59,7 @@ impl RwLock {
     /// # Cancel safety
     /// As [`Lock::acquire`].
     pub async fn write(&self) -> Result<WriteGuard, Error> {
-        self.writer().acquire().await.map(WriteGuard::new)
+        report(self.writer().acquire().await.map(WriteGuard::new))
     }
 
     /// Acquires the lock for reading if no writer holds it or waits. `Ok(None)` means that one does.
@@ -73,7 +70,7 @@ impl RwLock {
     /// # Cancel safety
     /// As [`Lock::acquire`].
     pub async fn try_read(&self) -> Result<Option<LockGuard>, Error> {
-        self.reader().try_acquire().await
+        report(self.reader().try_acquire().await)
     }
 
     /// Acquires the lock for writing if it is free now. `Ok(None)` means that another client holds it.
@@ -84,7 +81,7 @@ impl RwLock {
     /// # Cancel safety
     /// As [`Lock::acquire`].
     pub async fn try_write(&self) -> Result<Option<WriteGuard>, Error> {
-        Ok(self.writer().try_acquire().await?.map(WriteGuard::new))
+        gate(async { Ok(self.writer().try_acquire().await?.map(WriteGuard::new)) }).await
     }
 
     /// Returns the reader's part as a [`Lock`], to acquire it together with others ([`Client::lock_all`]).
@@ -109,7 +106,7 @@ impl RwLock {
     /// # Cancel safety
     /// The call only reads.
     pub async fn holders(&self) -> Result<Holders, Error> {
-        self.reader().holders().await
+        report(self.reader().holders().await)
     }
 
     pub(crate) fn new(Lock { client, request }: Lock) -> Self {
@@ -146,9 +143,12 @@ impl WriteGuard {
     /// # Cancel safety
     /// If the future is dropped, the lock is released.
     pub async fn downgrade(self) -> Result<LockGuard, Error> {
-        let (clock, mut guard) = (self.guard.0.clock().clone(), self.guard);
-        complete(&clock, guard.0.downgrade()).await.inspect_err(report_failure)?;
-        Ok(guard)
+        gate(async {
+            let (clock, mut guard) = (self.guard.0.clock().clone(), self.guard);
+            complete(&clock, guard.0.downgrade()).await?;
+            Ok(guard)
+        })
+        .await
     }
 
     /// Ends the guard without releasing the lock, and returns the lease as a value for [`Client::resume_writer`].
@@ -158,7 +158,7 @@ impl WriteGuard {
     ///
     /// [`Client::resume_writer`]: crate::Client::resume_writer
     pub fn detach(self) -> Result<DetachedLease, Error> {
-        self.guard.detach()
+        report(self.guard.detach())
     }
 
     /// Releases the lock, and returns the outcome.
@@ -169,7 +169,7 @@ impl WriteGuard {
     /// # Cancel safety
     /// As [`LockGuard::release`].
     pub async fn release(self) -> Result<ReleaseOutcome, Error> {
-        self.guard.release().await
+        report(self.guard.release().await)
     }
 }
 

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use tairlock_core::{
-    driver::inspect::resize, lease::holders::Holders, macro_support::effects::report_failure,
-    options::LockOptions, token::permits::Permits,
+    driver::inspect::resize, lease::holders::Holders, options::LockOptions, token::permits::Permits,
 };
 
 use super::{Lock, guard::LockGuard};
 use crate::{
     Error,
-    driver::{ClientCore, complete},
+    driver::{ClientCore, complete, gate, report},
 };
 
 /// A semaphore whose permits the clients of a server share. See [`Client::semaphore`](crate::Client::semaphore).
@@ -59,7 +58,7 @@ impl Semaphore {
     /// # Cancel safety
     /// As [`Lock::acquire`].
     pub async fn acquire(&self) -> Result<LockGuard, Error> {
-        self.acquire_many(1).await
+        report(self.acquire_many(1).await)
     }
 
     /// Acquires `count` permits together, and waits until so many are free. Callers that arrive later wait behind.
@@ -70,7 +69,7 @@ impl Semaphore {
     /// # Cancel safety
     /// As [`Lock::acquire`].
     pub async fn acquire_many(&self, count: u32) -> Result<LockGuard, Error> {
-        self.lock(count).acquire().await
+        report(self.lock(count).acquire().await)
     }
 
     /// Acquires a permit if one is free now. `Ok(None)` means that others hold or wait for all of them.
@@ -81,7 +80,7 @@ impl Semaphore {
     /// # Cancel safety
     /// As [`Lock::acquire`].
     pub async fn try_acquire(&self) -> Result<Option<LockGuard>, Error> {
-        self.try_acquire_many(1).await
+        report(self.try_acquire_many(1).await)
     }
 
     /// Acquires `count` permits together if so many are free now.
@@ -92,7 +91,7 @@ impl Semaphore {
     /// # Cancel safety
     /// As [`Lock::acquire`].
     pub async fn try_acquire_many(&self, count: u32) -> Result<Option<LockGuard>, Error> {
-        self.lock(count).try_acquire().await
+        report(self.lock(count).try_acquire().await)
     }
 
     /// Returns `count` permits as a [`Lock`], to acquire them together with others ([`Client::lock_all`]).
@@ -105,23 +104,24 @@ impl Semaphore {
     /// Changes the number of permits of a semaphore that is in use, and returns the semaphore with the new number.
     ///
     /// Holders keep their permits, even if there are then more than the new number. Programs with the old number fail with
-    /// [`Error::OtherKind`] until nobody holds a permit, unless they [adopt](Self::adopt_permits) the new one. A semaphore that
-    /// nobody uses has no number yet.
+    /// [`Error::OtherKind`] until nobody holds a permit, unless they [adopt](Self::adopt_permits) the new one. The number lasts
+    /// only while somebody holds a permit: on an idle semaphore, the call succeeds and stores nothing.
     ///
     /// # Errors
-    /// [`Error::Backend`] if a server or the network failed; [`Error::OtherKind`]; [`Error::Config`] if `permits` is zero;
-    /// [`Error::Closed`].
+    /// [`Error::Backend`] if a server or the network failed. If that error is ambiguous, the change may still take effect later.
+    /// [`Error::OtherKind`]; [`Error::Config`] if `permits` is zero; [`Error::Closed`].
     ///
     /// # Cancel safety
     /// If the future is dropped, the number may have changed or not. The call can be repeated.
     pub async fn resize(self, permits: u32) -> Result<Self, Error> {
-        let resized = Self { permits, ..self };
-        let lock = resized.lock(1);
-        let (client, options) = lock.parts().inspect_err(report_failure)?;
-        complete(&client.state.clock, resize(client, options, permits))
-            .await
-            .inspect_err(report_failure)?;
-        Ok(resized)
+        gate(async {
+            let resized = Self { permits, ..self };
+            let lock = resized.lock(1);
+            let (client, options) = lock.parts()?;
+            complete(&client.state.clock, resize(client, options, permits)).await?;
+            Ok(resized)
+        })
+        .await
     }
 
     /// Returns the holders at this moment, and the number of entries in the server's queue.
@@ -132,7 +132,7 @@ impl Semaphore {
     /// # Cancel safety
     /// The call only reads.
     pub async fn holders(&self) -> Result<Holders, Error> {
-        self.lock(1).holders().await
+        report(self.lock(1).holders().await)
     }
 
     pub(crate) fn new(Lock { client, request }: Lock, permits: u32) -> Self {

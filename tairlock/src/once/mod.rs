@@ -7,12 +7,15 @@ use std::{fmt, time::Duration};
 
 use tairlock_core::{
     driver::once::{OnceCall, Started},
-    macro_support::{effects::report_failure, key::AttributeKey},
+    macro_support::key::AttributeKey,
     once::OnceOptions,
 };
 
 use self::record::{RecordGuard, Run, Start};
-use crate::{Client, Codec, Confirm, DefaultCodec, Error, Lock, OnceStatus, driver::complete};
+use crate::{
+    Client, Codec, Confirm, DefaultCodec, Error, Lock, OnceRun, OnceStatus,
+    driver::{complete, gate, report},
+};
 
 /// Work that runs once for a key. Its result is stored, and later callers get that.
 ///
@@ -29,7 +32,7 @@ use crate::{Client, Codec, Confirm, DefaultCodec, Error, Lock, OnceStatus, drive
 /// | is still running, and has lost its lease | gets [`Error::OutcomeUnknown`] until the body ends |
 ///
 /// To reconcile an unknown outcome, read its [`status`](Self::status), find out what the run did, and call
-/// [`resolve`](Self::resolve) or [`forget_unknown`](Self::forget_unknown).
+/// [`resolve_run`](Self::resolve_run) or [`forget_run`](Self::forget_run).
 ///
 /// **The work runs again** after the record has expired, and if the server loses it: by eviction, or in a failover without
 /// [`confirm`](Self::confirm). A quorum stores no record.
@@ -53,7 +56,7 @@ impl<T> Once<T> {
     /// Sets how long a caller waits while another one runs the body.
     ///
     /// Defaults to 3 s. The waiters of one client share the result as soon as one of them has it. A caller also waits this long
-    /// for a server that is unavailable.
+    /// for a server that is unavailable, and for 5 s at least.
     pub fn wait(self, wait: Duration) -> Self {
         Self { lock: self.lock.wait(wait), ..self }
     }
@@ -77,8 +80,8 @@ impl<T> Once<T> {
     /// Sets the replicas that must acknowledge the lock and the record *begun* before the body runs.
     ///
     /// Defaults to the client's `confirm`. With too few acknowledgements, the call fails with [`Error::NotReplicated`], and the
-    /// body does not run. The end of the run also waits for the replicas, but does not fail without them: a failover that loses it
-    /// leaves the outcome unknown.
+    /// body does not run. The end of the run also waits for the replicas, but does not fail without them. The client then writes it
+    /// again in the background if a failover loses it, for up to a minute.
     pub fn confirm(self, confirm: Confirm) -> Self {
         Self { lock: self.lock.confirm(confirm), ..self }
     }
@@ -128,7 +131,7 @@ impl<T> Once<T> {
     /// let invoice = tairlock::Client::in_memory().once::<u32>("invoice:7");
     /// if let OnceStatus::Unknown { run, .. } = invoice.status().await? {
     ///     println!("{:?} began it at {:?}", run.holder(), run.began());
-    ///     invoice.resolve(&4711).await?; // the bank has the payment, with this receipt
+    ///     invoice.resolve_run(&run, &4711).await?; // the bank has the payment, with this receipt
     /// }
     /// # Ok(()) }
     /// ```
@@ -139,44 +142,74 @@ impl<T> Once<T> {
     /// # Cancel safety
     /// Dropping the future loses nothing.
     pub async fn status(&self) -> Result<OnceStatus<T>, Error> {
-        let call = self.call(&self.lock)?;
-        complete(call.clock(), call.status(self.codec)).await.inspect_err(report_failure)
+        gate(async {
+            let call = self.call(&self.lock)?;
+            complete(call.clock(), call.status(self.codec)).await
+        })
+        .await
     }
 
-    /// Stores `result` for a run whose outcome is unknown, so that later callers get it. Returns `false`, and changes nothing, if
-    /// there is no record or the work is already done.
+    /// Stores `result` for `run`, whose outcome [`status`](Self::status) has found unknown, so that later callers get it. Returns
+    /// `false`, and changes nothing, if the work is done, or if the record is gone or belongs to another run by now.
     ///
     /// It takes the lock, so it waits for a run in progress. The result is stored for [`keep`](Self::keep) if that was set, and
     /// otherwise for the rest of the record's lifetime.
     ///
     /// # Errors
-    /// [`Error::Encode`], [`Error::FingerprintMismatch`], and the errors of [`forget`](Self::forget).
+    /// [`Error::Encode`], and the errors of [`forget_run`](Self::forget_run).
     ///
     /// # Cancel safety
     /// If the future is dropped, the result may be stored or not.
-    pub async fn resolve(&self, result: &T) -> Result<bool, Error> {
-        let call = self.call(&self.lock)?;
-        let result = self.codec.encode(&call.lock.key, result).inspect_err(report_failure)?;
-        complete(call.clock(), call.resolve::<RecordGuard>(result))
-            .await
-            .inspect_err(report_failure)
+    pub async fn resolve_run(&self, run: &OnceRun, result: &T) -> Result<bool, Error> {
+        report(self.settle(Some(run), Some(result)).await)
     }
 
-    /// Removes the record of a run whose outcome is unknown, so that the next caller runs the body. Returns `false`, and changes
-    /// nothing, if there is no record or the work is done.
-    ///
-    /// Prefer it to [`forget`](Self::forget) after a [`status`](Self::status), because the run may store its result between the two calls.
+    /// Removes the record of `run`, whose outcome [`status`](Self::status) has found unknown, so that the next caller runs the body.
+    /// Returns `false` as [`resolve_run`](Self::resolve_run) does.
     ///
     /// # Errors
+    /// [`Error::OutcomeUnknown`] if `status` had found the run still in progress, so that what you found out may be outdated.
     /// [`Error::Decode`], [`Error::FingerprintMismatch`], and the errors of [`forget`](Self::forget).
     ///
     /// # Cancel safety
     /// If the future is dropped, the record may be removed or not.
+    pub async fn forget_run(&self, run: &OnceRun) -> Result<bool, Error> {
+        report(self.settle(Some(run), None).await)
+    }
+
+    /// As [`resolve_run`](Self::resolve_run), for whichever run is unknown when this call begins. Returns `false`, and changes
+    /// nothing, if there is no record or the work is already done.
+    ///
+    /// Prefer `resolve_run` if anyone else may reconcile the key: the run may be a later one than you have examined.
+    ///
+    /// # Errors
+    /// [`Error::Encode`], and the errors of [`forget_unknown`](Self::forget_unknown).
+    ///
+    /// # Cancel safety
+    /// As [`resolve_run`](Self::resolve_run).
+    pub async fn resolve(&self, result: &T) -> Result<bool, Error> {
+        report(self.settle(None, Some(result)).await)
+    }
+
+    /// As [`forget_run`](Self::forget_run), for whichever run is unknown when this call begins. Returns `false`, and changes
+    /// nothing, if there is no record or the work is done.
+    ///
+    /// Prefer `forget_run` if anyone else may reconcile the key: the run may be a later one, which has done the work.
+    ///
+    /// # Errors
+    /// [`Error::OutcomeUnknown`] if a run was in progress during this call, and has left its outcome unknown: examine that run first.
+    /// [`Error::Decode`], [`Error::FingerprintMismatch`], and the errors of [`forget`](Self::forget).
+    ///
+    /// # Cancel safety
+    /// As [`forget_run`](Self::forget_run).
     pub async fn forget_unknown(&self) -> Result<bool, Error> {
+        report(self.settle(None, None).await)
+    }
+
+    async fn settle(&self, run: Option<&OnceRun>, result: Option<&T>) -> Result<bool, Error> {
         let call = self.call(&self.lock)?;
-        complete(call.clock(), call.forget_unknown::<RecordGuard>())
-            .await
-            .inspect_err(report_failure)
+        let result = result.map(|result| self.codec.encode(&call.lock.key, result)).transpose()?;
+        complete(call.clock(), call.settle::<RecordGuard>(run, result)).await
     }
 
     /// Removes the stored result, or the record of an unknown outcome, so that the next caller runs the body. Returns whether
@@ -190,7 +223,7 @@ impl<T> Once<T> {
     /// # Cancel safety
     /// If the future is dropped, the record may be removed or not.
     pub async fn forget(&self) -> Result<bool, Error> {
-        Ok(self.forget_if(|_| true).await?.is_some())
+        report(self.forget_if(|_| true).await.map(|found| found.is_some()))
     }
 
     /// As [`forget`](Self::forget), if `removes` agrees under the lock. Returns the record that was there.
@@ -205,10 +238,11 @@ impl<T> Once<T> {
         &self,
         removes: impl FnOnce(&[u8]) -> bool,
     ) -> Result<Option<Vec<u8>>, Error> {
-        let call = self.call(&self.lock)?;
-        complete(call.clock(), call.forget_if::<RecordGuard>(removes))
-            .await
-            .inspect_err(report_failure)
+        gate(async {
+            let call = self.call(&self.lock)?;
+            complete(call.clock(), call.forget_if::<RecordGuard>(removes)).await
+        })
+        .await
     }
 
     /// Creates the work whose key is that of `lock`.
@@ -225,26 +259,20 @@ impl<T> Once<T> {
     /// As [`run`](Self::run).
     #[doc(hidden)]
     pub async fn start(&self, lock: &Lock) -> Result<Start<'_, T>, Error> {
-        self.start_under(lock, false).await
+        report(self.start_under(lock, false).await)
     }
 
     /// As [`start`](Self::start). `skips` is whether the caller takes a busy lock for success.
     async fn start_under(&self, lock: &Lock, skips: bool) -> Result<Start<'_, T>, Error> {
         let call = self.call(lock)?;
-        let start =
-            complete(call.clock(), call.start(skips)).await.and_then(|started| match started {
-                Started::Stored(result) => call.decode(self.codec, &result).map(Start::Stored),
-                Started::Begun(begun) => Ok(Start::Begun(Run { begun, codec: &self.codec })),
-            });
-        start.inspect_err(|error| {
-            if !(skips && error.is_busy()) {
-                report_failure(error);
-            }
-        })
+        match complete(call.clock(), call.start(skips)).await? {
+            Started::Stored(result) => call.decode(self.codec, &result).map(Start::Stored),
+            Started::Begun(begun) => Ok(Start::Begun(Run { begun, codec: &self.codec })),
+        }
     }
 
     fn call<'a>(&'a self, lock: &'a Lock) -> Result<OnceCall<'a>, Error> {
-        let (client, lock) = lock.parts().inspect_err(report_failure)?;
+        let (client, lock) = lock.parts()?;
         Ok(OnceCall { client, lock, options: &self.options })
     }
 }

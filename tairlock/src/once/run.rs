@@ -2,17 +2,21 @@
 
 use std::{
     future::{Future, poll_fn},
-    pin::pin,
+    pin::{Pin, pin},
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 
-use tairlock_core::macro_support::{
-    reentrancy::enter,
-    run_once::{OutputShape, RunOutput, RunPolicy},
+use tairlock_core::{
+    macro_support::run_once::{OutputShape, RunOutput, RunPolicy},
+    scope::reentrancy::enter,
 };
 
-use super::{Once, record::Start};
-use crate::{Error, Lock, OnceAttempt};
+use super::{
+    Once,
+    record::{Run, Start},
+};
+use crate::{Error, Lock, OnceAttempt, driver::report};
 
 impl<T> Once<T> {
     /// Returns the stored result if there is one. Otherwise runs `body` under the lock, and stores its result.
@@ -21,7 +25,7 @@ impl<T> Once<T> {
     /// [`OnceAttempt::mark_unknown`]. A lost lease does not stop the body.
     ///
     /// If the server does not take the result within 5 s, the call still returns it, and the client stores it in the background when
-    /// the server is back. A result that the codec cannot encode is returned too, with a warning in the log; later callers find
+    /// the server is back. It gives up a result that is too large for the server or the link. A result that the codec cannot encode is returned too, with a warning in the log; later callers find
     /// that outcome unknown.
     ///
     /// ```
@@ -50,7 +54,7 @@ impl<T> Once<T> {
         F: Future<Output = Result<T, E>>,
         E: From<Error>,
     {
-        self.run_under(&self.lock, false, RunOutput::SHAPE, body).await?
+        report(self.run_under(&self.lock, false, RunOutput::SHAPE, body).await)?
     }
 
     /// As [`run`](Self::run), without a wait. `Ok(None)` means that another caller has the lock, whose run may yet fail.
@@ -65,13 +69,15 @@ impl<T> Once<T> {
         F: Future<Output = Result<T, E>>,
         E: From<Error>,
     {
-        match self
-            .run_under(&self.lock.clone().wait(Duration::ZERO), true, RunOutput::SHAPE, body)
-            .await
-        {
-            Err(error) if error.is_busy() => Ok(None),
-            ran => ran?.map(Some),
-        }
+        report(
+            match self
+                .run_under(&self.lock.clone().wait(Duration::ZERO), true, RunOutput::SHAPE, body)
+                .await
+            {
+                Err(error) if error.is_busy() => Ok(Ok(None)),
+                ran => ran.map(|output| output.map(Some)),
+            },
+        )?
     }
 
     /// As [`run`](Self::run), for the attribute. `policy` has the results of a call whose body does not run.
@@ -94,20 +100,44 @@ impl<T> Once<T> {
         shape: OutputShape<O, T>,
         body: impl FnOnce(OnceAttempt) -> F,
     ) -> Result<O, Error> {
-        let run = match self.start_under(lock, skips).await? {
+        let mut run = match self.start_under(lock, skips).await? {
             Start::Stored(result) => return Ok((shape.from_stored)(result)),
             Start::Begun(run) => run,
         };
         // No await lies between the body and either record, so a cancellation leaves the outcome unknown only inside the body.
         let attempt = run.attempt();
-        let mut work = pin!(async move { body(attempt).await });
-        let output = poll_fn(|cx| {
-            let _scope = enter([run.guard().held()]);
-            work.as_mut().poll(cx)
-        })
-        .await;
+        let work = pin!(async move { body(attempt).await });
+        let mut running = Running { run: &mut run, work, success: shape.success };
+        let output = poll_fn(|cx| running.poll(cx)).await;
+        // The body has ended, so there is nothing to cancel.
+        std::mem::forget(running);
         let success = run.encode((shape.success)(&output));
         run.record(success).await?;
         Ok(output)
+    }
+}
+
+/// A body that has not ended. Its drop tells the run of the cancellation, before the body itself is dropped.
+struct Running<'a, 'c, T, F: Future> {
+    run: &'a mut Run<'c, T>,
+    work: Pin<&'a mut F>,
+    success: fn(&F::Output) -> Option<&T>,
+}
+
+impl<T, F: Future> Running<'_, '_, T, F> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<F::Output> {
+        let _scope = enter([self.run.guard().held()]);
+        self.work.as_mut().poll(cx)
+    }
+}
+
+impl<T, F: Future> Drop for Running<'_, '_, T, F> {
+    fn drop(&mut self) {
+        if self.run.begun.cancel()
+            && let Poll::Ready(output) = self.poll(&mut Context::from_waker(Waker::noop()))
+        {
+            let success = self.run.encode((self.success)(&output));
+            self.run.begun.conclude(success);
+        }
     }
 }

@@ -3,13 +3,13 @@
 use std::fmt;
 
 use tairlock_core::{
-    macro_support::{effects::report_failure, nested_update::EndedWrite},
-    op::Op,
-    proto::{fenced_read, fenced_write},
-    value::{FencedAction, FencedValue},
+    driver::value::access::write_fenced, op::Op, proto::fenced_read, value::FencedAction,
 };
 
-use crate::{Client, Codec, DefaultCodec, Error, FencedSnapshot, Key, driver::complete};
+use crate::{
+    Client, Codec, DefaultCodec, Error, FencedSnapshot, Key,
+    driver::{complete, gate},
+};
 
 /// A value that is written under a lock, and rejects a write with a lower fence than the last.
 ///
@@ -57,19 +57,14 @@ impl<T> Fenced<T> {
     /// # Cancel safety
     /// The call only reads.
     pub async fn get(&self) -> Result<Option<FencedSnapshot<T>>, Error> {
-        let key = self.key.clone().inspect_err(report_failure)?;
-        let op = Op::Fenced(key.clone(), FencedAction::Get);
-        let inner = self.client.inner();
-        let reply = complete(&inner.state.clock, inner.request(op, true))
-            .await
-            .inspect_err(report_failure)?;
-        let read = fenced_read(key.clone(), reply).inspect_err(report_failure)?.map(
-            |FencedValue { value, fence }| {
-                let value = self.codec.decode(&key, &value)?;
-                Ok(FencedSnapshot::new(value, fence))
-            },
-        );
-        read.transpose().inspect_err(report_failure)
+        gate(async {
+            let (inner, key) = (self.client.inner(), self.key.clone()?);
+            let op = Op::Fenced(key.clone(), FencedAction::Get);
+            let reply = complete(&inner.state.clock, inner.request(op, true)).await?;
+            let Some(stored) = fenced_read(key.clone(), reply)? else { return Ok(None) };
+            Ok(Some(FencedSnapshot::new(self.codec.decode(&key, &stored.value)?, stored.fence)))
+        })
+        .await
     }
 
     /// Writes `value` with the fence of the caller's lock, unless the last write had a higher one. The same fence is
@@ -84,17 +79,12 @@ impl<T> Fenced<T> {
     /// # Cancel safety
     /// If the future is dropped, the write may take effect or not.
     pub async fn set(&self, value: &T, fence: u64) -> Result<(), Error> {
-        let key = self.key.clone().inspect_err(report_failure)?;
-        let value = self.codec.encode(&key, value).inspect_err(report_failure)?.into();
-        let op = Op::Fenced(key.clone(), FencedAction::Set(FencedValue { value, fence }));
-        // After a second attempt had succeeded, the first could still replace the next write.
-        let inner = self.client.inner();
-        let reply = complete(&inner.state.clock, inner.request(op, false))
-            .await
-            .inspect_err(report_failure)?;
-        fenced_write(key.clone(), fence, reply).inspect_err(report_failure)?;
-        EndedWrite { key: &key, is_committed: true, may_conflict: false }.record();
-        Ok(())
+        gate(async {
+            let (inner, key) = (self.client.inner(), self.key.clone()?);
+            let value = self.codec.encode(&key, value)?.into();
+            complete(&inner.state.clock, write_fenced(inner, &key, value, fence)).await
+        })
+        .await
     }
 
     /// Stores the value as UTF-8 text.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tairlock_core::{
     driver::value::UpdateCall,
-    macro_support::nested_update::{Body, EndedWrite},
-    proto::{CacheEntry, UpdateStep},
+    proto::CacheEntry,
+    scope::nested_update::Body,
     time::Clock,
     value::{Change, ValueRequest, WorkingCopy},
 };
@@ -97,9 +97,6 @@ impl<'a, T> UpdateSession<'a, T> {
     pub(crate) async fn commit(&mut self, change: Change) -> Result<bool, Error> {
         self.call.computed(change);
         let (step, key) = (complete(self.clock, self.call.next_step()).await, &self.request.key);
-        if matches!(step, UpdateStep::Committed) {
-            EndedWrite { key, is_committed: true, may_conflict: false }.record();
-        }
         let has_failed = !std::mem::take(&mut self.has_succeeded);
         self.next =
             step.progress(key).map_err(|error| self.body.commit_failed(error, has_failed))?;

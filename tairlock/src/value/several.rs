@@ -4,11 +4,14 @@ use std::fmt;
 
 use tairlock_core::{
     driver::value::several::{Member, SeveralValues, Stored},
-    macro_support::{effects::report_failure, nested_update::Body},
+    scope::nested_update::Body,
     value::{Change, WorkingCopy},
 };
 
-use crate::{Client, Error, Lease, Snapshot, ValueSet, Versioned, driver::complete};
+use crate::{
+    Client, Error, Lease, Snapshot, ValueSet, Versioned,
+    driver::{complete, gate},
+};
 
 /// Several versioned values of one client, which are read as of one moment, and written all or none.
 ///
@@ -79,10 +82,12 @@ impl<S: ValueSet<Client>> Values<S> {
     /// # Cancel safety
     /// Dropping the future loses nothing.
     pub async fn read(&self) -> Result<S::Snapshots, Error> {
-        let (client, mut several) = self.begin().inspect_err(report_failure)?;
-        let inner = client.inner();
-        let stored = complete(&inner.state.clock, several.load(inner)).await;
-        stored.and_then(|mut stored| self.set.snapshots(&mut stored)).inspect_err(report_failure)
+        gate(async {
+            let (client, mut several) = self.begin()?;
+            let inner = client.inner();
+            self.set.snapshots(&mut complete(&inner.state.clock, several.load(inner)).await?)
+        })
+        .await
     }
 
     /// Changes the values by `change`, which gets copies to modify. All modified copies are written if all values, modified or
@@ -112,14 +117,17 @@ impl<S: ValueSet<Client>> Values<S> {
         F: FnMut(&mut S::Copies) -> Result<R, E>,
         E: From<Error>,
     {
-        let mut update = several_loop(self);
-        loop {
-            let mut copies = update.next_copy().await.inspect_err(report_failure)?;
-            let outcome = update.body().run::<F, _>(|| change(&mut copies));
-            if update.commit(copies, outcome.is_err()).await? {
-                return outcome;
+        gate(async {
+            let mut update = several_loop(self);
+            loop {
+                let mut copies = update.next_copy().await?;
+                let outcome = update.body().run::<F, _>(|| change(&mut copies));
+                if update.commit(copies, outcome.is_err()).await? {
+                    return Ok(outcome);
+                }
             }
-        }
+        })
+        .await?
     }
 
     fn begin(&self) -> Result<(&Client, SeveralValues), Error> {

@@ -7,10 +7,11 @@ use tairlock::{BackendError, BackendErrorKind, Expiry, Key};
 use tairlock_core::memory::{Health, Store};
 use tairlock_core::{
     op::{Op, Response},
+    proto::value::access::Accessible as _,
     time::Timestamp,
     value::{
         BaseValue, InitialVersion, MAX_VERSION, NewValue, StoredValue, ValueAction, ValueOp,
-        WriteId,
+        ValueRequest, WriteId,
     },
 };
 
@@ -75,6 +76,20 @@ pub(super) fn same(store: &StoredValue, server: &StoredValue) -> bool {
     let content = |stored: &StoredValue| (stored.value.clone(), stored.version);
     content(store) == content(server)
         && (server.write_id.is_none() || store.write_id == server.write_id)
+        && !passes_for_a_lost_write(server)
+}
+
+/// Whether the client takes `stored` for the result of a write with the same bytes that has not arrived.
+///
+/// That write would return `Ok`, and could then arrive after the caller's next one.
+fn passes_for_a_lost_write(stored: &StoredValue) -> bool {
+    let request = ValueRequest::new(Key::new("k").expect("a key"));
+    let (bytes, id) = (|| stored.value.clone(), WriteId(0));
+    let swap = request.swap(bytes(), stored.version.saturating_sub(1), id);
+    [request.overwrite(bytes(), id), request.create(bytes(), id), swap].iter().any(|write| {
+        let lost = BackendError::ambiguous(BackendErrorKind::Timeout, "lost");
+        ValueOp::is_written(&write.answered(Response::Current(stored.clone()), Some(lost)))
+    })
 }
 
 /// Returns the other replies that a server may give, with the store that each leaves.

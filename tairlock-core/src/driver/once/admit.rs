@@ -139,14 +139,14 @@ impl<R: RecordValue> RecordCall<R> {
     ) -> Result<Option<R>, Error> {
         let guard: G = self.acquire().await?;
         let found = self.read().await?;
-        let new = found.clone().map(change).transpose()?.flatten();
-        let mut replaced = Ok(true);
-        if new != found {
-            self.record.request.expiry = expiry;
-            let (change, deadline) = ((found.as_ref(), new.as_ref()), self.retry_deadline());
-            replaced =
-                self.record.replace(change, deadline, || guard.core().lease().is_held()).await;
-        }
+        let replaced = match found.clone().map(change).transpose().map(Option::flatten) {
+            Ok(new) if new != found => {
+                self.record.request.expiry = expiry;
+                let (change, deadline) = ((found.as_ref(), new.as_ref()), self.retry_deadline());
+                self.record.replace(change, deadline, || guard.core().lease().is_held()).await
+            }
+            unchanged => unchanged.map(|_| true),
+        };
         release(guard).await;
         match replaced {
             Ok(true) | Err(Error::NotReplicated { .. }) => Ok(found),

@@ -82,16 +82,30 @@ impl OnceCall<'_> {
     /// # Errors
     /// As `Once::status`.
     pub async fn status<T>(&self, codec: Codec<T>) -> Result<OnceStatus<T>, Error> {
-        let mut call = self.record_call(OnceRecord::CODEC)?;
+        let status = self.look(&mut self.record_call(OnceRecord::CODEC)?).await?;
+        Ok(match status {
+            OnceStatus::Missing => {
+                self.warn_of_doubled_prefix();
+                OnceStatus::Missing
+            }
+            OnceStatus::Running { run } => OnceStatus::Running { run },
+            OnceStatus::Unknown { run } => OnceStatus::Unknown { run },
+            OnceStatus::Done { run, result } => {
+                OnceStatus::Done { run, result: self.decode(codec, &result)? }
+            }
+        })
+    }
+
+    async fn look(&self, call: &mut RecordCall<OnceRecord>) -> Result<OnceStatus<Vec<u8>>, Error> {
         let mut found = call.read().await?;
         while let Some(record) = found {
             let run = record.run().clone();
             if let Some(result) = record.result() {
-                return Ok(OnceStatus::Done { run, result: self.decode(codec, result)? });
+                return Ok(OnceStatus::Done { run, result: result.to_vec() });
             }
             let holder = inspect::holder(self.client, self.lock.key.clone()).await?;
             if holder.is_some_and(|it| run.lease_id.as_ref().is_none_or(|id| *id == it.id())) {
-                return Ok(OnceStatus::Running { run });
+                return Ok(OnceStatus::Running { run: OnceRun { was_running: true, ..run } });
             }
             // The run may have recorded its end and released the lock between the two requests.
             found = call.read().await?;
@@ -99,42 +113,52 @@ impl OnceCall<'_> {
                 return Ok(OnceStatus::Unknown { run });
             }
         }
-        self.warn_of_doubled_prefix();
         Ok(OnceStatus::Missing)
     }
 
-    /// Stores `result` for a run whose outcome is unknown. Returns whether there was such a run.
+    /// Stores `result` for a run whose outcome is unknown, or removes its record if there is no result. Returns whether there was
+    /// such a run. It is the `named` one, or else the one that is unknown now.
+    ///
+    /// What the caller has found out concerns that run alone. Two reconcilers learn that a run has charged nothing, the first one
+    /// forgets it, and a retry charges the card and times out. If the second one forgot that run, the next retry would charge again.
     ///
     /// # Errors
     /// As `Once::resolve`.
-    pub async fn resolve<G: DriverGuard>(&self, result: Vec<u8>) -> Result<bool, Error> {
-        let label = self.client.state.label.text().unwrap_or_default();
-        self.settle::<G>(|begun| Some(begun.resolved(result, label))).await
-    }
-
-    /// Removes the record of a run whose outcome is unknown. Returns whether there was such a run.
-    ///
-    /// # Errors
-    /// As `Once::forget_unknown`.
-    pub async fn forget_unknown<G: DriverGuard>(&self) -> Result<bool, Error> {
-        self.settle::<G>(|_| None).await
-    }
-
-    /// Replaces the record if it is *begun* under the lock, and returns whether it was.
-    async fn settle<G: DriverGuard>(
+    pub async fn settle<G: DriverGuard>(
         &self,
-        replace: impl FnOnce(OnceRecord) -> Option<OnceRecord>,
+        named: Option<&OnceRun>,
+        result: Option<Vec<u8>>,
     ) -> Result<bool, Error> {
+        let mut call = self.record_call(OnceRecord::CODEC)?;
+        let unknown = match named {
+            Some(run) => run.id.filter(|_| !run.was_running),
+            None => match self.look(&mut call).await? {
+                OnceStatus::Unknown { run } => run.id,
+                _ => None,
+            },
+        };
+        let is_settled =
+            |record: &OnceRecord| record.result().is_none() && record.run().id == unknown;
         let change = |record: OnceRecord| {
             self.check_same_work(record.run())?;
-            Ok(if record.result().is_some() { Some(record) } else { replace(record) })
+            let is_other =
+                named.and_then(|run| run.id).is_some_and(|id| record.run().id != Some(id));
+            if is_settled(&record) {
+                let label = self.client.state.label.text().unwrap_or_default();
+                Ok(result.map(|result| record.resolved(result, label)))
+            } else if is_other || record.result().is_some() {
+                Ok(Some(record))
+            } else {
+                // The run was still at work when the caller asked the bank.
+                Err(Error::OutcomeUnknown { key: self.lock.key.clone() })
+            }
         };
         let expiry = self.options.keep.map_or(Expiry::Keep, Expiry::After);
-        let found = self.record_call(OnceRecord::CODEC)?.edit::<G>(expiry, change).await?;
+        let found = call.edit::<G>(expiry, change).await?;
         if found.is_none() {
             self.warn_of_doubled_prefix();
         }
-        Ok(found.is_some_and(|record| record.result().is_none()))
+        Ok(found.as_ref().is_some_and(is_settled))
     }
 
     /// Removes the record if `removes` agrees, and returns the record that was there.
@@ -181,7 +205,7 @@ impl OnceCall<'_> {
             lease_id: Some(Holder::id_of(lease.token())),
             began: Some(self.clock().unix_micros() / 1_000),
             fingerprint: self.options.fingerprint.clone(),
-            resolved_by: None,
+            ..OnceRun::default()
         };
         OnceRecord::begun(WriteId::from_seed(self.client.state.next_seed()).0, run)
     }

@@ -4,7 +4,8 @@ use std::fmt;
 
 use super::{
     record::RecordValue,
-    writer::{DriverGuard, RunWriter, Stage, is_outage},
+    retries::is_outage,
+    writer::{DriverGuard, RunWriter, Stage},
 };
 use crate::{
     Error, Expiry, telemetry::once::log_deferred_record, time::Timestamp, value::DEFAULT_TIMEOUT,
@@ -75,16 +76,17 @@ impl<R: RecordValue, G: DriverGuard> LockedRecord<R, G> {
     /// # Errors
     /// The error of the write, which is logged. In an outage, the write goes on in the background.
     pub async fn complete(mut self, done: R, expiry: Expiry) -> Result<bool, Error> {
-        self.writer_mut().record.request.expiry = expiry;
-        self.end(Some(done)).await
+        self.set_done(done, expiry);
+        self.end().await
     }
 
     /// Records that the run did nothing, and releases the lock. The outcome of an earlier run stays unknown.
     ///
     /// # Errors
     /// As [`complete`](Self::complete).
-    pub async fn undo(self) -> Result<bool, Error> {
-        self.end(None).await
+    pub async fn undo(mut self) -> Result<bool, Error> {
+        self.set_undone();
+        self.end().await
     }
 
     /// Releases the lock, and leaves the record as it is.
@@ -94,8 +96,23 @@ impl<R: RecordValue, G: DriverGuard> LockedRecord<R, G> {
         }
     }
 
-    async fn end(mut self, done: Option<R>) -> Result<bool, Error> {
-        self.writer_mut().stage = Stage::Ended(done);
+    /// Decides that the run is `done`, until `expiry`. The write follows in [`end`](Self::end), or after a drop.
+    pub(super) fn set_done(&mut self, done: R, expiry: Expiry) {
+        let writer = self.writer_mut();
+        (writer.stage, writer.record.request.expiry) = (Stage::Ended(Some(done)), expiry);
+    }
+
+    /// As [`set_done`](Self::set_done), for a run that did nothing.
+    pub(super) fn set_undone(&mut self) {
+        self.writer_mut().stage = Stage::Ended(None);
+    }
+
+    /// Writes the end if one was decided, and releases the lock. Returns `false` if another run has written the record.
+    pub(super) async fn end(self) -> Result<bool, Error> {
+        if !matches!(self.writer().stage, Stage::Ended(_)) {
+            self.release().await;
+            return Ok(true);
+        }
         let deadline = self.now() + DEFAULT_TIMEOUT;
         self.write_end(deadline).await
     }

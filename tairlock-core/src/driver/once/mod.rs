@@ -5,15 +5,17 @@
 
 mod admit;
 mod call;
+mod late_writes;
 mod locked;
 mod record;
 mod retries;
 mod run;
+mod unconfirmed;
 mod writer;
 
 pub use admit::{Admitted, RecordCall};
 pub use call::{OnceCall, Started};
 pub use locked::LockedRecord;
 pub use record::RecordValue;
-pub use run::BegunRun;
+pub use run::{BegunRun, Success};
 pub use writer::DriverGuard;

@@ -2,20 +2,23 @@
 //!
 //! They bypass the client's queue of updates. That queue ends at `close`, after which a run may still store its result.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use super::retries::{Retries, is_transient};
+use super::{
+    late_writes::LateWrites,
+    retries::{Retries, is_transient},
+};
 use crate::{
-    Codec, Error,
-    driver::{client::ClientCore, value::access},
+    Codec, Confirm, Error, Expiry,
+    driver::{client::ClientCore, value::access::check_executor},
     once::{LocalRecord, may_replace},
-    proto::{ValueOutcome, acknowledgements},
+    proto::{ValueAccess, ValueOutcome, acknowledgements},
     time::Timestamp,
     value::{BaseValue, CachedValue, StoredValue, ValueAction, ValueOp, ValueRequest, WriteId},
 };
 
-/// A failed read restarts the wait for late writes. Without a limit, a server that fails some reads would keep the lock held.
-const MAX_WAITS: u32 = 3;
+/// The size in bytes above which a record is not sent again at will. Four smaller ones a second burden no server or link.
+const LARGE: usize = 16 << 10;
 
 /// A decoded record. Two are equal if they are the same state of the same run.
 pub trait RecordValue: Clone + PartialEq + Send + Sync + 'static {}
@@ -34,36 +37,32 @@ pub(super) struct Record<R> {
     known: CachedValue,
     /// The last local caller that arrived before the last request.
     last_arrival: u64,
-    /// The number of writes without a reply, which may still reach the server.
-    unanswered: u32,
-    /// The number of writes that were sent for a missing record. No version guards them, so each can succeed after a removal.
-    creations: u32,
-    /// How often the wait for late writes may still start.
-    waits_left: u32,
+    pub(super) late: LateWrites,
+    /// The timeout of a reply.
+    pub(super) timeout: Duration,
+    /// Whether a record of more than [`LARGE`] bytes was sent.
+    pub(super) has_sent_large: bool,
 }
 
 impl<R: RecordValue> Record<R> {
-    pub(super) fn new(
-        client: &Arc<ClientCore>,
-        mut request: ValueRequest,
-        codec: Codec<R>,
-    ) -> Self {
-        // An access makes one attempt. The retries are made here, where they can end at `close` or with the lease.
-        request.timeout = std::time::Duration::ZERO;
-        let (client, local) = (Arc::clone(client), client.state.records.join(&request.key));
-        let known = CachedValue::Unknown;
+    pub(super) fn new(client: &Arc<ClientCore>, request: ValueRequest, codec: Codec<R>) -> Self {
         Self {
-            client,
+            client: Arc::clone(client),
+            local: client.state.records.join(&request.key),
             request,
-            local,
             is_undoing: false,
             codec,
-            known,
+            known: CachedValue::Unknown,
             last_arrival: 0,
-            unanswered: 0,
-            creations: 0,
-            waits_left: MAX_WAITS,
+            late: LateWrites::default(),
+            timeout: client.state.timeouts.response,
+            has_sent_large: false,
         }
+    }
+
+    /// Returns another access to the same record, with the same options.
+    pub(super) fn reopen(&self) -> Self {
+        Self::new(&self.client, self.request.clone(), self.codec)
     }
 
     /// Reads the record, and retries transient errors until `deadline`.
@@ -79,7 +78,7 @@ impl<R: RecordValue> Record<R> {
         Err(Error::Closed)
     }
 
-    /// Stores `new` in the place of `old`, and retries transient errors until `deadline` while `is_wanted`.
+    /// Stores `new` in the place of `old`, and retries transient errors until `deadline` while `is_wanted`. A large record is sent once.
     pub(super) async fn replace(
         &mut self,
         (old, new): (Option<&R>, Option<&R>),
@@ -89,7 +88,7 @@ impl<R: RecordValue> Record<R> {
         let mut retries = Retries::until(&self.client, deadline);
         loop {
             match self.try_replace(old, new).await {
-                Err(error) if is_transient(&error) && is_wanted() => {
+                Err(error) if is_transient(&error) && is_wanted() && !self.has_sent_large => {
                     if !retries.pause(&self.client).await {
                         return Err(error);
                     }
@@ -103,15 +102,11 @@ impl<R: RecordValue> Record<R> {
     ///
     /// After [`Error::NotReplicated`], the primary has `new`.
     async fn try_replace(&mut self, old: Option<&R>, new: Option<&R>) -> Result<bool, Error> {
-        if self.is_undoing && self.waits_left > 0 {
+        if self.is_undoing && self.late.needs_wait() {
             self.await_late_writes(old).await?;
-            self.waits_left = 0;
+            self.late.end_waits();
         }
-        let stored = match self.known.clone() {
-            CachedValue::Unknown => self.fetch().await?,
-            CachedValue::Absent => None,
-            CachedValue::Present(stored) => Some(stored),
-        };
+        let stored = self.stored().await?;
         let found = stored.as_ref().map(|it| self.decode(&it.value)).transpose()?;
         if !may_replace(found.as_ref(), old, new) {
             return Ok(false);
@@ -123,29 +118,61 @@ impl<R: RecordValue> Record<R> {
         if found.as_ref() == new && self.request.confirm.is_none() {
             return Ok(true);
         }
-        let Some(op) = self.write_op(stored, new)? else { return Ok(true) };
-        let before = std::mem::take(&mut self.known);
-        self.unanswered += 1;
-        self.creations += u32::from(found.is_none());
-        let key = op.key.clone();
-        match self.send(&op).await? {
-            // The doubt is about the record, so it is not reported to an enclosing run as one about the work.
-            ValueOutcome::Unknown(error) => Err(match acknowledgements(&error) {
-                Some((acked, required)) => {
-                    self.unanswered -= 1;
-                    Error::NotReplicated { key, acked, required }
-                }
-                None => Error::MaybeCommitted { key, error },
-            }),
-            outcome => {
-                self.unanswered -= 1;
-                if matches!(outcome, ValueOutcome::Failed(_)) {
-                    self.known = before;
-                    self.creations -= u32::from(found.is_none());
-                }
-                outcome.written(&op).map(|_| true)
-            }
+        let Some(op) = self.write_op(stored, new, self.request.expiry)? else { return Ok(true) };
+        self.write(&op, self.request.confirm).await.map(|()| true)
+    }
+
+    /// Writes `begun` again if it is stored. That changes nothing, and shows whether the server takes a small write.
+    pub(super) async fn probe(&mut self, begun: Option<&R>) -> Result<(), Error> {
+        let stored = self.stored().await?;
+        let found = stored.as_ref().map(|it| self.decode(&it.value)).transpose()?;
+        match self.write_op(stored, begun, Expiry::Keep)? {
+            Some(op) if found.as_ref() == begun => self.write(&op, None).await,
+            _ => Ok(()),
         }
+    }
+
+    /// Makes one attempt to get an end confirmed: writes `end` if the record is `begun` again. Returns whether the replicas have
+    /// a later state than `begun`.
+    pub(super) async fn try_confirm(&mut self, begun: &R, end: Option<&R>) -> Result<bool, Error> {
+        let is_begun = |this: &Self, stored: Option<&StoredValue>| {
+            stored.map_or(Ok(false), |it| this.decode(&it.value).map(|found| found == *begun))
+        };
+        // A new primary may have no replica yet, and callers need the end before it has.
+        let stored = self.fetch().await?;
+        if is_begun(self, stored.as_ref())?
+            && let Some(op) = self.write_op(stored, end, self.request.expiry)?
+        {
+            return self.write(&op, self.request.confirm).await.map(|()| true);
+        }
+        let op = self.request.read();
+        let confirmed = self.send(&op, self.request.confirm).await?.read(&op)?;
+        Ok(!is_begun(self, confirmed.as_ref())?)
+    }
+
+    /// Sends the write `op` once.
+    async fn write(&mut self, op: &ValueOp, confirm: Option<Confirm>) -> Result<(), Error> {
+        let (before, key) = (std::mem::take(&mut self.known), op.key.clone());
+        let is_creation = op.action.expected().is_none();
+        if let ValueAction::Swap { new, .. } | ValueAction::Create { new, .. } = &op.action {
+            self.has_sent_large |= new.value.len() > LARGE;
+        }
+        self.late.on_sent(is_creation);
+        let outcome = self.send(op, confirm).await?;
+        match &outcome {
+            ValueOutcome::Unknown(error) => {
+                if let Some((acked, required)) = acknowledgements(error) {
+                    self.late.on_answered();
+                    return Err(Error::NotReplicated { key, acked, required });
+                }
+            }
+            ValueOutcome::Failed(_) => {
+                self.late.on_refused(is_creation);
+                self.known = before;
+            }
+            _ => self.late.on_answered(),
+        }
+        outcome.written(op).map(drop)
     }
 
     /// Waits until the unanswered writes of `begun` have arrived, or until the server has answered reads for one response timeout.
@@ -153,16 +180,13 @@ impl<R: RecordValue> Record<R> {
     /// A write is held up on its connection. The undo takes another one, arrives first, and leaves the record missing. The write
     /// would then block work that was never done. An outage holds the write up too, so only the time after a reply counts.
     async fn await_late_writes(&mut self, begun: Option<&R>) -> Result<(), Error> {
-        if !self.has_unanswered_write() {
-            return Ok(());
-        }
         let mut stored = self.fetch().await?;
-        self.waits_left -= 1;
+        self.late.begin_wait();
         let state = &self.client.state;
         let mut retries = Retries::until(&self.client, state.clock.now() + state.timeouts.response);
         loop {
             let found = stored.map(|it| self.decode(&it.value)).transpose()?;
-            let have_all_arrived = found.as_ref() == begun && self.creations <= 1;
+            let have_all_arrived = found.as_ref() == begun && self.late.ends_with_the_first();
             if have_all_arrived || !retries.pause(&self.client).await {
                 return Ok(());
             }
@@ -175,36 +199,54 @@ impl<R: RecordValue> Record<R> {
         &self,
         stored: Option<StoredValue>,
         new: Option<&R>,
+        expiry: Expiry,
     ) -> Result<Option<ValueOp>, Error> {
+        let request = ValueRequest { expiry, ..self.request.clone() };
         let (key, id) =
             (self.request.key.clone(), WriteId::from_seed(self.client.state.next_seed()));
         let bytes = new.map(|new| self.codec.encode(&key, new).map(Arc::from)).transpose()?;
         let Some(StoredValue { value, version: expected, .. }) = stored else {
-            return Ok(bytes.map(|bytes| self.request.create(bytes, id)));
+            return Ok(bytes.map(|bytes| request.create(bytes, id)));
         };
         let base = Some(BaseValue(value));
         let action = match bytes {
-            Some(bytes) => {
-                ValueAction::Swap { expected, base, new: self.request.new_value(bytes, id) }
-            }
+            Some(bytes) => ValueAction::Swap { expected, base, new: request.new_value(bytes, id) },
             None => ValueAction::Remove { expected, base },
         };
         Ok(Some(ValueOp { key, action }))
     }
 
+    /// Returns the stored record, which is read unless the last reply has shown it.
+    async fn stored(&mut self) -> Result<Option<StoredValue>, Error> {
+        match self.known.clone() {
+            CachedValue::Unknown => self.fetch().await,
+            CachedValue::Absent => Ok(None),
+            CachedValue::Present(stored) => Ok(Some(stored)),
+        }
+    }
+
     /// Reads the record in one attempt, even if the client is closed.
     async fn fetch(&mut self) -> Result<Option<StoredValue>, Error> {
         let op = self.request.read();
-        self.send(&op).await?.read(&op)
+        self.send(&op, None).await?.read(&op)
     }
 
-    async fn send(&mut self, op: &ValueOp) -> Result<ValueOutcome, Error> {
+    /// Makes one attempt. The retries are made in this type, where they can end at `close` or with the lease.
+    async fn send(
+        &mut self,
+        op: &ValueOp,
+        confirm: Option<Confirm>,
+    ) -> Result<ValueOutcome, Error> {
+        let state = &self.client.state;
         // The connections of a forked process belong to its parent.
-        if self.client.state.is_forked() {
+        if state.is_forked() {
             return Err(Error::Closed);
         }
+        check_executor(&self.client, &op.key)?;
         self.last_arrival = self.local.last_arrival();
-        let outcome = access(&self.client, &self.request, op.clone()).await?;
+        let (seed, now) = (state.next_seed(), state.clock.now());
+        let access = ValueAccess::new(op.clone(), self.timeout, now, seed, now);
+        let outcome = self.client.run(access.confirmed(confirm)).await;
         self.known = outcome.known(op);
         Ok(outcome)
     }
@@ -214,10 +256,6 @@ impl<R: RecordValue> Record<R> {
         if let CachedValue::Present(stored) = &self.known {
             self.local.share(self.last_arrival, &stored.value);
         }
-    }
-
-    pub(super) const fn has_unanswered_write(&self) -> bool {
-        self.unanswered > 0
     }
 
     pub(super) fn decode(&self, bytes: &[u8]) -> Result<R, Error> {

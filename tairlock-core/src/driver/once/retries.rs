@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    BackendError, Error,
+    BackendError, BackendErrorKind, Error,
     driver::{client::ClientCore, tracked::Tracked},
     proto::Backoff,
     time::Timestamp,
@@ -24,8 +24,12 @@ impl Retries {
         Self { deadline, backoff, is_first: true }
     }
 
-    pub(super) fn end_by(&mut self, deadline: Timestamp) {
-        self.deadline = self.deadline.min(deadline);
+    /// As [`pause`](Self::pause), for a background task, whose time is up one `ttl` after it has found the client closed.
+    pub(super) async fn pause_unless_closed(&mut self, client: &ClientCore, ttl: Duration) -> bool {
+        if client.state.is_closed() {
+            self.deadline = self.deadline.min(client.state.clock.now() + ttl);
+        }
+        self.pause(client).await
     }
 
     /// Waits for the next attempt. Returns `false` at once if the time is up.
@@ -46,4 +50,16 @@ impl Retries {
 /// Returns whether another attempt may succeed soon. A record's write can be repeated even if it may have committed.
 pub(super) fn is_transient(error: &Error) -> bool {
     error.is_conflict() || error.backend_error().is_some_and(BackendError::is_transient)
+}
+
+/// Returns whether a write that failed with `error` can succeed later.
+///
+/// Three errors that no caller waits for are worth a wait in the background: a full server, a password that is being rotated, and an
+/// unknown reply, by which a proxy may report an outage.
+pub(super) fn is_outage(error: &Error) -> bool {
+    let may_pass = |it: &BackendError| {
+        it.is_unknown()
+            || matches!(it.kind(), BackendErrorKind::OutOfMemory | BackendErrorKind::Auth)
+    };
+    is_transient(error) || error.backend_error().is_some_and(may_pass)
 }

@@ -6,10 +6,14 @@ use super::{locked::LockedRecord, writer::DriverGuard};
 use crate::{
     Error,
     driver::io::BoxFuture,
-    macro_support::effects::with_unknown_outcome,
+    lease::effects::Phase,
     once::{OnceAttempt, OnceRecord},
+    scope::effects::with_unknown_outcome,
     telemetry::once::log_error_after_commit,
 };
+
+/// The encoding of a body's result; `None` if the body has failed.
+pub type Success = Option<Result<Vec<u8>, Error>>;
 
 /// A run that is recorded as begun, and holds the lock. Dropping it leaves its outcome unknown.
 #[derive(Debug)]
@@ -51,42 +55,59 @@ impl<G: DriverGuard> BegunRun<G> {
         OnceAttempt::new(self.guard().core().lease().clone(), self.locked.is_rerun())
     }
 
-    /// Records the end of the body, and releases the lock. `success` is the encoding of its result; `None` if it has failed.
+    /// Records the end of the body, and releases the lock.
     ///
     /// # Errors
     /// [`Error::Lost`] if another run has begun. A result that cannot be stored is no error: the work is done, only this caller knows
     /// its result, and an error would invite a retry.
     #[must_use]
-    pub fn finish(
-        self,
-        success: Option<Result<Vec<u8>, Error>>,
-    ) -> BoxFuture<'static, Result<(), Error>> {
-        let Self { locked, begun, keep } = self;
-        let effects = locked.guard().core().lease().with_effects(|effects| *effects);
+    pub fn finish(mut self, success: Success) -> BoxFuture<'static, Result<(), Error>> {
+        let (is_done, overtaken) = (self.conclude(success), self.locked.writer().overtaken());
         Box::pin(async move {
-            match success.filter(|_| !effects.has_fallback_result) {
-                Some(Ok(result)) => {
-                    let overtaken = locked.writer().overtaken();
-                    if matches!(locked.complete(begun.done(result), keep.into()).await, Ok(false)) {
-                        return Err(with_unknown_outcome(overtaken));
-                    }
-                }
-                Some(Err(error)) => {
-                    locked.writer().give_up(&error);
-                    locked.release().await;
-                }
-                None if effects.is_unknown() => locked.release().await,
-                None => {
-                    if effects.has_committed {
-                        log_error_after_commit(
-                            begun.run().name(),
-                            locked.guard().core().lease().key(),
-                        );
-                    }
-                    _ = locked.undo().await;
-                }
+            match self.locked.end().await {
+                Ok(false) if is_done => Err(with_unknown_outcome(overtaken)),
+                _ => Ok(()),
             }
-            Ok(())
         })
+    }
+
+    /// Takes the cancellation of the caller. What is known of the work is recorded in the background when `self` is dropped.
+    ///
+    /// Returns whether the attributes below `#[run_once]` only wait for their releases. One more poll then gives their result, to
+    /// [`conclude`](Self::conclude) with.
+    #[must_use]
+    pub fn cancel(&mut self) -> bool {
+        let lease = self.guard().core().lease();
+        match lease.with_effects(|effects| effects.phase) {
+            Phase::Waiting => _ = self.conclude(None),
+            // A second panic, as in a codec, would abort the process.
+            Phase::Releasing if !std::thread::panicking() => {
+                lease.with_effects(|effects| effects.phase = Phase::Cancelled);
+                return true;
+            }
+            _ => {}
+        }
+        false
+    }
+
+    /// Decides what the record must say, and returns whether that is a result.
+    pub fn conclude(&mut self, success: Success) -> bool {
+        let lease = self.locked.guard().core().lease();
+        let effects = lease.with_effects(|effects| *effects);
+        match success.filter(|_| !effects.has_fallback_result) {
+            Some(Ok(result)) => {
+                self.locked.set_done((*self.begun).clone().done(result), self.keep.into());
+                return true;
+            }
+            Some(Err(error)) => self.locked.writer().give_up(&error),
+            None if effects.is_unknown() => {}
+            None => {
+                if effects.has_committed {
+                    log_error_after_commit(self.begun.run().name(), lease.key());
+                }
+                self.locked.set_undone();
+            }
+        }
+        false
     }
 }

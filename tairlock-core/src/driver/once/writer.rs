@@ -4,15 +4,19 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     record::{Record, RecordValue},
-    retries::{Retries, is_transient},
+    retries::{Retries, is_outage},
+    unconfirmed::UnconfirmedEnd,
 };
 use crate::{
-    BackendError, BackendErrorKind, Error, Expiry, LossReason, Operation,
+    BackendErrorKind, Error, Expiry, LossReason, Operation,
     driver::{guard::Guard, tracked::Tracked, workload::PendingWork},
     telemetry::once::{count_run, log_unrecorded_run},
     time::Timestamp,
     value::DEFAULT_TIMEOUT,
 };
+
+/// How often a large result is sent to a server that has just taken a small write. Each copy has twice the time of the last one.
+const MAX_COPIES: u32 = 4;
 
 /// The guard of a driver. A run holds this and not the [`Guard`] inside it, because drivers differ in what a drop does.
 pub trait DriverGuard: Send + Sync + 'static {
@@ -53,7 +57,7 @@ pub(super) struct RunWriter<R, G> {
     /// The time for which *begun* is stored.
     lifetime: Duration,
     ttl: Duration,
-    _pending: PendingWork,
+    pending: PendingWork,
 }
 
 impl<R: RecordValue, G: DriverGuard> RunWriter<R, G> {
@@ -69,7 +73,7 @@ impl<R: RecordValue, G: DriverGuard> RunWriter<R, G> {
         };
         guard.core().lease().keep_key()?;
         Ok(Self {
-            _pending: record.client.pending_work(),
+            pending: record.client.pending_work(),
             record,
             guard,
             earlier,
@@ -112,6 +116,10 @@ impl<R: RecordValue, G: DriverGuard> RunWriter<R, G> {
             Err(Error::MaybeCommitted { key, error }) => {
                 return Err(Error::Backend { key: Some(key), operation: Operation::Write, error });
             }
+            // The record has changed, so another caller has had the lock. It may still be this run's own, which is then undone.
+            Err(Error::Conflict { .. }) => {
+                return Err(guard.loss().unwrap_or_else(|| self.overtaken()));
+            }
             Err(error) => return Err(error),
         }
         Ok(matches!(self.stage, Stage::Working))
@@ -131,7 +139,15 @@ impl<R: RecordValue, G: DriverGuard> RunWriter<R, G> {
         let change = (self.begun.as_ref(), done.or(self.earlier.as_ref()));
         let is_written = match self.record.replace(change, deadline, || true).await {
             // If a failover loses this write, the confirmed *begun* remains, and nothing runs twice.
-            Err(Error::NotReplicated { .. }) => true,
+            Err(error @ Error::NotReplicated { .. }) => {
+                if let (Some(begun), end) = (change.0.cloned(), change.1.cloned()) {
+                    let (record, key) =
+                        (self.record.reopen(), self.guard.core().lease().key().clone());
+                    UnconfirmedEnd { record, begun, end, key, ttl: self.ttl }
+                        .confirm_in_background(error);
+                }
+                true
+            }
             written => written?,
         };
         self.stage = Stage::Settled(match (is_written, done) {
@@ -154,7 +170,7 @@ impl<R: RecordValue, G: DriverGuard> RunWriter<R, G> {
         let task = async move {
             match self.retry_end().await {
                 Ok(true) => {}
-                Ok(false) => self.give_up(&self.overtaken()),
+                Ok(false) => log_unrecorded_run(self.guard.core().lease().key(), &self.overtaken()),
                 Err(error) => self.give_up(&error),
             }
             self.release().await;
@@ -165,22 +181,30 @@ impl<R: RecordValue, G: DriverGuard> RunWriter<R, G> {
 
     /// Tries to write the end until *begun* has expired, and for at most one TTL after the client was closed.
     ///
-    /// It also gives up if only this write fails for a whole TTL, while reads of the record and renewals succeed. A result that is too
-    /// large to arrive in time would otherwise be sent for days, under a lock that keeps everyone from resolving the run.
+    /// It gives up earlier if the write is the problem, and not the server. The write would otherwise be sent for days, under a lock
+    /// that keeps everyone from resolving the run.
+    ///
+    /// - A small write gets no reply for a whole TTL, while reads of the record and renewals succeed.
+    /// - A large result fails [`MAX_COPIES`] times, each time after a small write has succeeded. It is not sent without that, because
+    ///   each copy fills a full server for all clients, or the link.
     async fn retry_end(&mut self) -> Result<bool, Error> {
         let client = Arc::clone(&self.record.client);
-        let clock = &client.state.clock;
+        let (clock, timeout) = (&client.state.clock, client.state.timeouts.response);
         let mut retries = Retries::until(&client, clock.now() + self.lifetime);
-        let mut unanswered_since = None;
+        let (mut unanswered_since, mut copies) = (None, 0);
         loop {
             let is_owner_closed =
                 self.is_owner_closed.as_ref().is_some_and(|is_closed| is_closed());
-            let error = match self.write_end(clock.now()).await {
+            let (written, is_copy) = self.try_end(copies).await;
+            let error = match written {
                 Err(error) if is_outage(&error) => error,
                 written => return written,
             };
+            if is_owner_closed {
+                self.is_owner_closed = None;
+            }
             // A read follows each write without a reply, so in an outage the next error is that of the read.
-            if matches!(error, Error::MaybeCommitted { .. }) {
+            if !is_copy && matches!(error, Error::MaybeCommitted { .. }) {
                 let since = *unanswered_since.get_or_insert_with(|| clock.now());
                 if clock.now().since(since) >= self.ttl.max(DEFAULT_TIMEOUT)
                     && self.guard.core().lease().is_held()
@@ -190,23 +214,46 @@ impl<R: RecordValue, G: DriverGuard> RunWriter<R, G> {
             } else {
                 unanswered_since = None;
             }
-            if is_owner_closed {
-                self.is_owner_closed = None;
+            if is_copy {
+                copies += 1;
+                if copies == MAX_COPIES {
+                    return Err(error);
+                }
+                let pause = client.io.sleep_until_on(clock, clock.now() + timeout * copies);
+                Tracked::new(clock, pause).await;
+            } else if self.record.has_sent_large
+                && error.backend_error().is_some_and(|it| it.kind() == BackendErrorKind::Timeout)
+            {
+                // A copy may have arrived, and the read then takes as long as the write.
+                self.record.timeout = (self.record.timeout * 2).min(timeout * (1 << MAX_COPIES));
             }
-            if client.state.is_closed() {
-                retries.end_by(clock.now() + self.ttl);
-            }
-            if !retries.pause(&client).await {
+            if !retries.pause_unless_closed(&client, self.ttl).await {
                 return Err(error);
             }
         }
     }
 
-    pub(super) const fn is_begun_unanswered(&self) -> bool {
-        matches!(self.stage, Stage::Beginning) && self.record.has_unanswered_write()
+    /// Makes one attempt to write the end, after so many `copies` of a large result. Returns also whether it was another one.
+    async fn try_end(&mut self, copies: u32) -> (Result<bool, Error>, bool) {
+        let state = &self.record.client.state;
+        let (now, timeout) = (state.clock.now(), state.timeouts.response * (2 << copies));
+        let is_large = self.record.has_sent_large && matches!(self.stage, Stage::Ended(Some(_)));
+        if is_large {
+            if let Err(error) = self.record.probe(self.begun.as_ref()).await {
+                return (Err(error), false);
+            }
+            self.record.timeout = self.record.timeout.max(timeout);
+        }
+        (self.write_end(now).await, is_large)
     }
 
+    pub(super) const fn is_begun_unanswered(&self) -> bool {
+        matches!(self.stage, Stage::Beginning) && !self.record.late.is_empty()
+    }
+
+    /// Reports that the end of the run is known, and will not be recorded.
     pub(super) fn give_up(&self, error: &Error) {
+        self.pending.give_up();
         log_unrecorded_run(self.guard.core().lease().key(), error);
     }
 
@@ -233,16 +280,4 @@ impl<R, G> Drop for RunWriter<R, G> {
             _ => count_run(self.record.request.name, "unknown"),
         }
     }
-}
-
-/// Returns whether a write that failed with `error` can succeed later.
-///
-/// Three errors that no caller waits for are worth a wait in the background: a full server, a password that is being rotated, and an
-/// unknown reply, by which a proxy may report an outage.
-pub(super) fn is_outage(error: &Error) -> bool {
-    let may_pass = |it: &BackendError| {
-        it.is_unknown()
-            || matches!(it.kind(), BackendErrorKind::OutOfMemory | BackendErrorKind::Auth)
-    };
-    is_transient(error) || error.backend_error().is_some_and(may_pass)
 }

@@ -182,7 +182,9 @@ impl Backend for Server {
                 && let Some(probe) = redirects.probe(&settings.detection.prefix)
             {
                 let response = connection.execute(&probe, settings.timeouts.response).await;
-                redirects.on_probe(&response, &self.address());
+                if let Some(remedy) = redirects.on_probe(&response) {
+                    crate::telemetry::log_cluster_node(&self.address(), remedy);
+                }
             }
             Ok(())
         })

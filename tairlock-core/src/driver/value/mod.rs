@@ -1,5 +1,6 @@
 //! The accesses and updates of versioned values.
 
+pub mod access;
 pub mod several;
 
 use std::{
@@ -17,39 +18,16 @@ use super::{
     workload::RunningUpdate,
 };
 use crate::{
-    Error, Operation,
+    Error,
     proto::{
         CacheEntry, Commit, CommitProgress, CommitScope, Update, UpdateOptions, UpdatePoll,
-        UpdateStep, ValueAccess, ValueOutcome,
+        UpdateStep,
     },
+    scope::{effects::OpenWrite, nested_update::EndedWrite},
     telemetry::UpdateTelemetry,
     time::{Sleep, Timestamp},
-    value::{Change, ValueAction, ValueOp, ValueRequest},
+    value::{Change, ValueRequest},
 };
-
-/// Executes `op` on the value of `request`. Its `confirm` applies to writes only.
-///
-/// # Errors
-/// [`Error::Backend`] if the current thread can run no call.
-pub async fn access(
-    client: &ClientCore,
-    request: &ValueRequest,
-    op: ValueOp,
-) -> Result<ValueOutcome, Error> {
-    check_executor(client, request)?;
-    let (timeout, seed, now) =
-        (client.state.timeouts.response, client.state.next_seed(), client.state.clock.now());
-    let confirm = request.confirm.filter(|_| op.action != ValueAction::Read);
-    let access = ValueAccess::new(op, timeout, now + request.timeout, seed, now);
-    Ok(client.run(access.confirmed(confirm)).await)
-}
-
-fn check_executor(client: &ClientCore, request: &ValueRequest) -> Result<(), Error> {
-    client.io.check_executor().map_err(|error| {
-        let key = Some(request.key.clone());
-        Error::Backend { key, operation: Operation::Read, error }
-    })
-}
 
 /// An update under way, with its place in the local queue of its value.
 pub struct UpdateCall<'a> {
@@ -59,6 +37,8 @@ pub struct UpdateCall<'a> {
     /// The time before the first poll, which begins at once.
     began: Option<Timestamp>,
     telemetry: UpdateTelemetry,
+    /// The change that was last computed.
+    write: OpenWrite,
     _running: Option<RunningUpdate>,
 }
 
@@ -72,7 +52,7 @@ impl<'a> UpdateCall<'a> {
         request: &ValueRequest,
         cached: &Arc<CacheEntry>,
     ) -> Result<Self, Error> {
-        check_executor(client, request)?;
+        access::check_executor(client, &request.key)?;
         let options = UpdateOptions {
             timeout: client.state.timeouts.response,
             scope: if client.io.may_block() { CommitScope::One } else { CommitScope::All },
@@ -82,11 +62,15 @@ impl<'a> UpdateCall<'a> {
         let (seed, now) = (client.state.next_seed(), client.state.clock.now());
         let machine = Box::new(Update::new(Arc::clone(cached), request, options, seed, now));
         let telemetry = UpdateTelemetry::begin(request.name);
-        Ok(Self { client, machine, began: Some(now), telemetry, _running: client.running_update() })
+        let (write, _running) = (OpenWrite::default(), client.running_update());
+        Ok(Self { client, machine, began: Some(now), telemetry, write, _running })
     }
 
     /// Takes the result of the computation.
     pub fn computed(&mut self, change: Change) {
+        if change != Change::Nothing {
+            self.write = OpenWrite::begin();
+        }
         self.machine.computed(change);
     }
 
@@ -96,6 +80,11 @@ impl<'a> UpdateCall<'a> {
         let clock = &self.client.state.clock;
         let step = Tracked::new(clock, poll_fn(|cx| self.poll(&mut commit, &mut sleep, cx))).await;
         self.telemetry.record_end(self.machine.summary());
+        let is_committed = matches!(step, UpdateStep::Committed);
+        self.write.end(is_committed);
+        if is_committed {
+            EndedWrite { key: self.machine.key(), is_committed, may_conflict: false }.record();
+        }
         step
     }
 
@@ -159,6 +148,9 @@ async fn commit(client: Arc<ClientCore>, machine: Commit) {
 
 impl Drop for UpdateCall<'_> {
     fn drop(&mut self) {
+        if self.machine.withdraw() {
+            self.write.end(false);
+        }
         self.telemetry.record_drop(self.machine.summary());
     }
 }

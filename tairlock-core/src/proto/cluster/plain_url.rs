@@ -7,7 +7,6 @@ use crate::{
     BackendError, BackendErrorKind, Key,
     op::{Op, Response},
     proto::failover::Generation,
-    telemetry::log_cluster_node,
 };
 
 /// The number of keys in [`redirect_probe`]. A node with half of the slots serves all of them once in 65,536 prefixes.
@@ -108,11 +107,10 @@ impl Redirects {
         is_needed.then(|| Op::InspectBatch { keys: redirect_probe(prefix), needs_ttl: false })
     }
 
-    /// Logs a warning if `server` has redirected a part of the probe. Any other failure of it means nothing.
-    pub fn on_probe(&self, response: &Result<Response, BackendError>, server: &str) {
-        if let Some(obstacle) = self.obstacle.filter(|_| was_redirected(response)) {
-            log_cluster_node(server, obstacle.remedy());
-        }
+    /// Returns the remedy to log if the server has redirected a part of the probe. Any other failure of it means nothing.
+    #[must_use]
+    pub fn on_probe(&self, response: &Result<Response, BackendError>) -> Option<&'static str> {
+        self.obstacle.filter(|_| was_redirected(response)).map(RedirectObstacle::remedy)
     }
 }
 

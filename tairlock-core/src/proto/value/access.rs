@@ -6,21 +6,22 @@ use std::{fmt::Debug, time::Duration};
 use crate::{
     BackendError, Confirm, Error, Key, Operation,
     error::backend::BackendErrorKind,
-    macro_support::{effects::with_unknown_outcome, nested_update::EndedWrite},
     op::{Op, Response},
     proto::{
         Backoff, Event, RequestId, StateMachine, Step,
         confirm::{as_ambiguous, is_value_written, too_few_copies},
     },
     time::Timestamp,
-    value::{CachedValue, StoredValue, ValueAction, ValueOp},
+    value::{CachedValue, InitialVersion, StoredValue, ValueAction, ValueOp},
 };
 
 /// The state machine of one operation on a value.
 ///
-/// A swap whose reply was lost is sent again unchanged, because no version can be swapped twice. Either the write is
-/// executed now, or the conflict shows the stored value and its write id. Writes without an expected version are read
-/// back instead.
+/// A write whose reply was lost is sent again unchanged if it expects a version that can never return. Either the write is executed
+/// now, or the conflict shows the stored value and its write id. In both cases the lost request can no longer succeed.
+///
+/// Every other write is read back instead, and only its own write id settles it. Otherwise the lost request may yet arrive: an
+/// overwrite returns `Ok` because the key holds the same bytes, the caller overwrites again, and the first request undoes that.
 #[derive(Debug)]
 pub struct ValueAccess<A: Accessible = ValueOp> {
     op: A,
@@ -36,6 +37,8 @@ pub struct ValueAccess<A: Accessible = ValueOp> {
     confirm: Option<Confirm>,
     /// Whether the value is read from now on, to learn the fate of a write whose reply was lost.
     reads_back: bool,
+    /// Whether the program says that a new value of the key may get a version of an earlier one.
+    has_fixed_versions: bool,
 }
 
 #[derive(Debug)]
@@ -102,6 +105,7 @@ impl<A: Accessible> ValueAccess<A> {
             immediate_retry_used: false,
             confirm: None,
             reads_back: false,
+            has_fixed_versions: false,
         }
     }
 
@@ -111,6 +115,22 @@ impl<A: Accessible> ValueAccess<A> {
     pub const fn confirmed(mut self, confirm: Option<Confirm>) -> Self {
         self.confirm = confirm;
         self
+    }
+
+    /// Sets the version with which a new value of the key begins.
+    #[must_use]
+    pub const fn beginning_at(mut self, first: InitialVersion) -> Self {
+        self.has_fixed_versions = matches!(first, InitialVersion::Fixed(_));
+        self
+    }
+
+    fn is_repeatable(&self) -> bool {
+        !self.has_fixed_versions && self.op.to_op().is_repeatable()
+    }
+
+    /// Returns whether the operation has no effect if it ends now: no attempt is under way, and the server has refused all earlier ones.
+    pub(crate) const fn is_withdrawable(&self) -> bool {
+        self.is_paused() && self.ambiguous.is_none()
     }
 
     /// Returns the replicas that must acknowledge the operation.
@@ -176,7 +196,12 @@ impl<A: Accessible> ValueAccess<A> {
         }
         let is_confirmed = self.confirm.is_none() || self.reads_back || is_value_written(&response);
         let outcome = self.op.answered(response, self.ambiguous.clone());
-        if A::is_written(&outcome) && !is_confirmed {
+        let is_written = A::is_written(&outcome);
+        if let Some(lost) = self.ambiguous.clone().filter(|_| !is_written && !self.is_repeatable())
+        {
+            // Another client's write has the next version. But the value may be removed and created again before the lost request arrives.
+            self.finish(A::failed(lost, true));
+        } else if is_written && !is_confirmed {
             // The conflict of the repeated write shows that the primary has the first one, but not that replicas do. They must
             // confirm a read that shows the write again: the primary may be another one by then.
             (self.reads_back, self.state) = (true, State::ReadyAt(now));
@@ -187,7 +212,7 @@ impl<A: Accessible> ValueAccess<A> {
 
     fn failed(&mut self, error: BackendError, now: Timestamp) {
         if error.is_ambiguous() && self.op.is_write() {
-            self.reads_back |= !self.op.to_op().is_repeatable();
+            self.reads_back |= !self.is_repeatable();
             let is_first = self.ambiguous.is_none();
             self.ambiguous.get_or_insert_with(|| error.clone());
             // The error may be a lasting one, so only one request tries to find out what became of the write.
@@ -214,9 +239,7 @@ impl<A: Accessible> ValueAccess<A> {
         self.finish(outcome);
     }
 
-    /// Returns the operation to send. A write without an expected version is read back instead of repeated, if it may
-    /// have been executed. A second overwrite would undo later writes of other clients. A second create would store
-    /// again what another client has consumed and removed.
+    /// Returns the operation to send, or the read that follows a write which must not be repeated.
     fn next_op(&self) -> Op {
         let op = if self.reads_back { self.op.read_back() } else { self.op.to_op() };
         op.confirmed(self.confirm, self.timeout)
@@ -272,19 +295,20 @@ impl Accessible for ValueOp {
     }
 
     fn answered(&self, response: Response, ambiguous: Option<BackendError>) -> ValueOutcome {
-        let Some(error) = ambiguous else { return unambiguous(&self.action, response) };
-        match response {
+        let fate = match &response {
+            Response::Current(stored) => resolve(&self.action, stored),
+            _ => WriteFate::Unknown,
+        };
+        match (fate, response, ambiguous) {
+            // Even without a lost reply: a proxy may have sent the write twice.
+            (WriteFate::Done, Response::Current(stored), _) => {
+                ValueOutcome::Written(self.action.expected().map_or(stored.version, |it| it + 1))
+            }
             // The write was executed now, and therefore not before.
-            Response::Written(_) | Response::Removed => unambiguous(&self.action, response),
-            Response::Current(stored) => match resolve(&self.action, &stored) {
-                WriteFate::Done => ValueOutcome::Written(match self.action.expected() {
-                    Some(expected) => expected + 1,
-                    None => stored.version,
-                }),
-                WriteFate::NotDone => ValueOutcome::Conflict(Some(stored)),
-                WriteFate::Unknown => ValueOutcome::Unknown(error),
-            },
-            _ => ValueOutcome::Unknown(error),
+            (_, response @ (Response::Written(_) | Response::Removed), _)
+            | (WriteFate::NotDone, response, _)
+            | (_, response, None) => unambiguous(&self.action, response),
+            (_, _, Some(error)) => ValueOutcome::Unknown(error),
         }
     }
 
@@ -342,12 +366,6 @@ pub(super) fn resolve(action: &ValueAction, stored: &StoredValue) -> WriteFate {
         ValueAction::Remove { expected, .. } if stored.version == expected + 1 => {
             WriteFate::NotDone
         }
-        // The key holds the requested value, whichever client wrote it.
-        ValueAction::Overwrite { new, .. }
-            if stored.write_id.is_none() && stored.value == new.value =>
-        {
-            WriteFate::Done
-        }
         _ => WriteFate::Unknown,
     }
 }
@@ -372,20 +390,6 @@ impl ValueOutcome {
         }
     }
 
-    /// Returns the write that `op` was; `None` if it was a read.
-    #[must_use]
-    pub const fn as_write<'a>(&self, op: &'a ValueOp) -> Option<EndedWrite<'a>> {
-        let may_conflict = match op.action {
-            ValueAction::Read => return None,
-            ValueAction::Overwrite { .. } => false,
-            ValueAction::Swap { .. } | ValueAction::Create { .. } | ValueAction::Remove { .. } => {
-                true
-            }
-        };
-        let is_committed = matches!(self, Self::Written(_) | Self::Removed);
-        Some(EndedWrite { key: &op.key, is_committed, may_conflict })
-    }
-
     /// Returns the version that was written.
     ///
     /// # Errors
@@ -400,7 +404,7 @@ impl ValueOutcome {
                 Err(Error::Conflict { key, expected, found })
             }
             Self::Failed(error) => Err(backend(key, Operation::of(&op.action), error)),
-            Self::Unknown(error) => Err(maybe_committed(key, error)),
+            Self::Unknown(error) => Err(Error::MaybeCommitted { key, error }),
         }
     }
 
@@ -418,9 +422,4 @@ impl ValueOutcome {
 
 pub(super) fn backend(key: Key, operation: Operation, error: BackendError) -> Error {
     Error::Backend { key: Some(key), operation, error }
-}
-
-/// Returns the error of a write whose reply was lost. Call it in the task of the write's caller.
-pub(crate) fn maybe_committed(key: Key, error: BackendError) -> Error {
-    with_unknown_outcome(Error::MaybeCommitted { key, error })
 }

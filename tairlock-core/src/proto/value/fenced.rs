@@ -1,6 +1,5 @@
 //! The responses to an access of a fenced value.
 
-use super::access::maybe_committed;
 use crate::{
     BackendError, Error, Key, Operation, error::backend::BackendErrorKind, op::Response,
     value::FencedValue,
@@ -18,7 +17,7 @@ pub fn fenced_write(
     match reply {
         Ok(Response::FencedWritten) => Ok(()),
         Ok(Response::StaleFence(newest)) => Err(Error::StaleFence { key, fence, newest }),
-        Err(error) if error.is_ambiguous() => Err(maybe_committed(key, error)),
+        Err(error) if error.is_ambiguous() => Err(Error::MaybeCommitted { key, error }),
         other => Err(unexpected(key, Operation::Write, other)),
     }
 }

@@ -48,12 +48,10 @@ impl Accessible for Transaction {
                 return Self::failed(error, self.is_commit());
             }
         };
-        if let Some(error) = ambiguous {
-            match fate(self, &found, loss.is_some()) {
-                WriteFate::Done => return TransactionOutcome::Committed,
-                WriteFate::Unknown => return TransactionOutcome::Unknown(error),
-                WriteFate::NotDone => {}
-            }
+        match (fate(self, &found, loss.is_some()), ambiguous) {
+            (WriteFate::Done, _) => return TransactionOutcome::Committed,
+            (WriteFate::Unknown, Some(error)) => return TransactionOutcome::Unknown(error),
+            _ => {}
         }
         loss.map_or(TransactionOutcome::Found(found), TransactionOutcome::Lost)
     }
@@ -77,9 +75,6 @@ fn fate(commit: &Transaction, found: &[Option<StoredValue>], is_lost: bool) -> W
     let fates = || parts().filter_map(|(part, found)| Some(resolve(&part.action, found?)));
     if fates().any(|fate| matches!(fate, WriteFate::Done)) {
         return WriteFate::Done;
-    }
-    if !commit.is_repeatable {
-        return WriteFate::Unknown;
     }
     let is_untouched =
         |(part, found): (&Part, _)| part.action.expected().is_some() && part.is_expected(found);

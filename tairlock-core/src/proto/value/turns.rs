@@ -70,6 +70,13 @@ impl Turns {
         self.next_id
     }
 
+    /// Lets the updates of `keys` begin one at a time, for as long as their lines last. An update must then be enqueued.
+    pub(crate) fn forbid_sharing(&mut self, keys: &[Key]) {
+        for key in keys {
+            self.lines.entry(key.clone()).or_default().usage = Usage::Written;
+        }
+    }
+
     /// Puts an update into the lines of its `keys`. It gives up the turn that it may have.
     pub(crate) fn enqueue(&mut self, id: u64, keys: &Arc<[Key]>, now: Timestamp) {
         self.remove(id);

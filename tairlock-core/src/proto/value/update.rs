@@ -32,7 +32,7 @@ pub use self::{
 };
 use super::cache::CacheEntry;
 use crate::{
-    Operation,
+    Key, Operation,
     time::Timestamp,
     token::random::SplitMix64,
     value::{CachedValue, Change, ValueRequest},
@@ -142,6 +142,12 @@ impl Update {
         Self { entry, progress }
     }
 
+    /// Returns the key of the value.
+    #[must_use]
+    pub fn key(&self) -> &Key {
+        self.entry.key()
+    }
+
     /// Returns the work so far.
     #[must_use]
     pub const fn summary(&self) -> UpdateSummary {
@@ -191,17 +197,34 @@ impl Update {
     fn finish(&mut self, step: UpdateStep) -> UpdatePoll {
         // After a conflict or an error, the update may be in the queue.
         if !matches!(step, UpdateStep::Committed | UpdateStep::Unchanged) {
-            self.leave();
+            self.withdraw();
         }
         self.progress.summary.result = step.result();
         self.progress.state = State::Finished;
         UpdatePoll::Done(step)
     }
 
-    fn leave(&self) {
-        if let Some(caller) = &self.progress.caller {
-            self.entry.with_queue(|queue| queue.leave(caller.sequence));
-        }
+    /// Ends the update, unless it has ended. Returns whether a change whose outcome the caller has not got is certain to have no
+    /// effect.
+    pub fn withdraw(&mut self) -> bool {
+        let state = std::mem::replace(&mut self.progress.state, State::Finished);
+        let Some(caller) = self.progress.caller.filter(|_| !matches!(state, State::Finished))
+        else {
+            return true;
+        };
+        self.entry.with_queue(|queue| {
+            let is_withdrawn = match &state {
+                State::Joined { is_change: true, outcome } => match outcome.get() {
+                    Some(outcome) => {
+                        !matches!(outcome, GroupOutcome::Committed | GroupOutcome::Unknown(_))
+                    }
+                    None => queue.is_withdrawable(caller.sequence),
+                },
+                _ => true,
+            };
+            queue.leave(caller.sequence);
+            is_withdrawn
+        })
     }
 }
 
@@ -370,9 +393,7 @@ impl Progress {
 
 impl Drop for Update {
     fn drop(&mut self) {
-        if !matches!(self.progress.state, State::Finished) {
-            self.leave();
-        }
+        self.withdraw();
     }
 }
 

@@ -10,4 +10,4 @@ mod server;
 pub use executor::{now, random, simulate, sleep, sleep_until, spawn, timeout};
 pub use machine::Machine;
 pub use network::{Fault, Faults, set_faults};
-pub use server::{Execution, observe};
+pub use server::{Execution, observe, set_marks};

@@ -70,6 +70,8 @@ pub struct Faults {
     pub latency: Duration,
     /// The longest delay by a fault.
     pub longest: Duration,
+    /// Returns whether a request never meets a fault of this kind.
+    pub is_spared: fn(&Op, Fault) -> bool,
 }
 
 impl Faults {
@@ -77,7 +79,7 @@ impl Faults {
     #[must_use]
     pub fn of(kinds: &[Fault], per_mille: u64) -> Self {
         let (latency, longest) = (Duration::from_millis(1), Duration::from_secs(3));
-        Self { kinds: kinds.to_vec(), per_mille, latency, longest }
+        Self { kinds: kinds.to_vec(), per_mille, latency, longest, is_spared: |_, _| false }
     }
 }
 
@@ -100,9 +102,10 @@ pub(super) fn reset() {
     FAULTS.take();
 }
 
-fn draw_fault() -> Option<Fault> {
-    FAULTS.with_borrow(|Faults { kinds, per_mille, .. }| {
+fn draw_fault(op: &Op) -> Option<Fault> {
+    FAULTS.with_borrow(|Faults { kinds, per_mille, is_spared, .. }| {
         random(|it| (!kinds.is_empty() && it.chance(*per_mille)).then(|| it.pick(kinds)))
+            .filter(|&fault| !is_spared(op, fault))
     })
 }
 
@@ -239,7 +242,7 @@ impl Link {
 
     /// Sends `op`. The returned future is its way there and back, which does not depend on its caller.
     fn send(&self, op: Op, timeout: Duration) -> impl Future<Output = Option<Reply>> + use<> {
-        let (link, sent, fault) = (self.clone(), now(), draw_fault());
+        let (link, sent, fault) = (self.clone(), now(), draw_fault(&op));
         let (is_there, was_closed) = (random(|it| it.chance(500)), self.state().is_closed);
         let there = match fault {
             Some(Fault::Delayed) if is_there => delay(),

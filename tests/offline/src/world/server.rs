@@ -1,6 +1,10 @@
 //! The server of a world, and the observers of what it executes.
 
-use std::{cell::RefCell, sync::Arc, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    sync::Arc,
+    time::Duration,
+};
 
 use tairlock::BackendError;
 use tairlock_core::{
@@ -36,6 +40,7 @@ pub struct Execution {
 type Observer = Box<dyn FnMut(&Execution)>;
 
 thread_local! {
+    static HAS_MARKS: Cell<bool> = const { Cell::new(true) };
     static STORE: RefCell<Store> = RefCell::default();
     static LISTENERS: RefCell<Vec<(PubSubChannel, Link)>> = const { RefCell::new(Vec::new()) };
     static OBSERVERS: RefCell<Vec<Observer>> = const { RefCell::new(Vec::new()) };
@@ -83,6 +88,23 @@ pub(super) fn execute(op: &Op, listener: Option<u64>) -> Result<Response, Backen
             }
         }
     });
+    response.map(without_marks)
+}
+
+/// Sets whether a stored value names the write that stored it, as a hash does. A TairString does not.
+pub fn set_marks(has_marks: bool) {
+    HAS_MARKS.set(has_marks);
+}
+
+fn without_marks(mut response: Response) -> Response {
+    match &mut response {
+        _ if HAS_MARKS.get() => {}
+        Response::Current(stored) => stored.write_id = None,
+        Response::Values { found, .. } => {
+            found.iter_mut().flatten().for_each(|it| it.write_id = None)
+        }
+        _ => {}
+    }
     response
 }
 
@@ -91,6 +113,7 @@ pub(super) fn report(execution: &Execution) {
 }
 
 pub(super) fn reset() {
+    HAS_MARKS.set(true);
     STORE.take();
     LISTENERS.take();
     OBSERVERS.take();

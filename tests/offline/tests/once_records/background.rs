@@ -1,7 +1,7 @@
 //! The background write of a record: what it outlasts, when it ends, and what callers see meanwhile.
 
 use tairlock::{
-    BackendErrorKind, Operation,
+    BackendErrorKind, Codec, Confirm, OnceStatus, Operation,
     testing::{Fault, TestStore},
 };
 
@@ -73,4 +73,86 @@ async fn other_fingerprint_waits_for_a_pending_end() {
             ran => assert_eq!(next, Some(ran.unwrap())),
         }
     }
+}
+
+/// A failover brought *begun* back, although the client knew the end, and `shutdown` returned `true`.
+#[tokio::test]
+async fn unconfirmed_end_is_written_again_for_a_minute() {
+    for (result, failover_after, next) in
+        [(Ok(7), 50, Some(7)), (Err(DECLINED), 50, Some(99)), (Ok(7), 70, None)]
+    {
+        let store = TestStore::new();
+        store.replicate();
+        let once = store.client().once("k").confirm(Confirm::replicas(1));
+        _ = store
+            .run(once.run(|_| async {
+                store.set_replicas(0);
+                result
+            }))
+            .await;
+        store.advance(secs(failover_after)).await;
+        store.fail_over();
+        store.set_replicas(1);
+        store.advance(secs(11)).await;
+        assert_eq!(next_caller(&store).await.ok(), next);
+        assert_eq!(store.run(store.client().shutdown(secs(1))).await, next.is_some());
+    }
+}
+
+#[tokio::test]
+async fn unconfirmed_end_restores_no_forgotten_result() {
+    let store = TestStore::new();
+    store.replicate();
+    let once = store.client().once("k").confirm(Confirm::replicas(1));
+    let body = async |_| {
+        store.set_replicas(0);
+        Outcome::Ok(7)
+    };
+    store.run(once.run(body)).await.unwrap();
+    assert!(store.run(store.machine("operator").once::<u32>("k").forget()).await.unwrap());
+    store.set_replicas(1);
+    store.advance(secs(5)).await;
+    assert_eq!(next_caller(&store).await.unwrap(), 99);
+}
+
+/// Stores a result of 1 MiB, whose first copy meets `first`, under the later `faults`. Returns whether it is recorded after a minute.
+async fn store_large(first: Fault, faults: impl IntoIterator<Item = Fault>) -> (TestStore, bool) {
+    let store = TestStore::new();
+    let once = store.client().once_with("k", Codec::BYTES);
+    let body = async |_| {
+        for fault in [first].into_iter().chain(faults) {
+            store.inject(fault.on(RECORD).during(Operation::Write));
+        }
+        Outcome::Ok(vec![7; 1 << 20])
+    };
+    store.run(once.run(body)).await.unwrap();
+    store.advance(secs(60)).await;
+    store.assert_all_released();
+    let is_done = matches!(once.status().await.unwrap(), OnceStatus::Done { .. });
+    (store, is_done)
+}
+
+/// It was sent four times a second for a day, and each copy made the server refuse the writes of other clients.
+#[tokio::test]
+async fn large_result_that_a_full_server_refuses_is_given_up() {
+    let full = || Fault::refused(BackendErrorKind::OutOfMemory);
+    // The small write before each copy passes.
+    let (store, is_done) =
+        store_large(full(), (0..4).flat_map(|_| [Fault::slow(ms(1)), full()])).await;
+    assert!(!is_done && store.client().once::<u32>("k").resolve(&1).await.unwrap());
+    assert!(!store.run(store.client().shutdown(secs(1))).await);
+    // A server that refuses every write uses up no copy.
+    assert!(store_large(full().times(100), []).await.1);
+}
+
+#[tokio::test]
+async fn large_result_gets_more_time_on_a_slow_link() {
+    let copies = [Fault::command_lost(), Fault::slow(ms(3_000))];
+    let (store, is_done) = store_large(
+        Fault::command_lost(),
+        copies.into_iter().flat_map(|copy| [Fault::slow(ms(1)), copy]),
+    )
+    .await;
+    let last = store.history().into_iter().rfind(|it| it.operation == Operation::Write).unwrap();
+    assert!(is_done && !last.to_string().contains("lost"), "{last}");
 }

@@ -82,3 +82,19 @@ fn waiter_gets_the_result_without_another_read() {
         assert_eq!([first.unwrap(), waiter.join().unwrap().unwrap()], [1, 1]);
     });
 }
+
+#[test]
+fn failure_before_a_commit_is_unknown_and_its_run_is_settled_by_name() {
+    let store = TestStore::new();
+    let (client, once) = (store.client(), store.client().once::<u32>("k"));
+    let body = |_| {
+        let reserved = client.versioned::<u32>("sold out").update(|left| Outcome::Ok(*left));
+        client.versioned("balance").overwrite(&-30).and(reserved)
+    };
+    once.run(body).unwrap_err();
+    let OnceStatus::Unknown { run, .. } = once.status().unwrap() else { panic!("not unknown") };
+    assert!(once.forget_run(&run).unwrap());
+    once.run(body).unwrap_err();
+    assert!(!once.forget_run(&run).unwrap());
+    assert_unknown(next_caller(&store));
+}

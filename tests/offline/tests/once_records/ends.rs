@@ -219,10 +219,7 @@ async fn confirmed_run_is_not_repeated_after_a_failover() {
         assert_eq!(store.run(pay(&store, replicas_at_end)).await.unwrap(), 7);
         store.fail_over();
         store.advance(secs(11)).await;
-        match replicas_at_end {
-            1 => assert_eq!(next_caller(&store).await.unwrap(), 7),
-            _ => assert_unknown(next_caller(&store).await),
-        }
+        assert_eq!(next_caller(&store).await.unwrap(), 7);
     }
 }
 

@@ -47,6 +47,7 @@ async fn failed_call_is_unknown_only_after_a_commit() {
         it.lock_all(["a", "busy"]).wait(secs(0)).acquire(),
         it.semaphore("busy", 2).wait(secs(0)).acquire(),
         it.inspect(""),
+        it.check_health(secs(0)),
         it.versioned::<u32>("text").read(),
         it.versioned::<u32>("text").create(&1),
         it.versioned::<u32>("text").update_option(|_| Outcome::Ok(())),

@@ -69,3 +69,16 @@ async fn undo_does_not_wait_for_begun_that_has_arrived() {
     assert_eq!(next_caller(&store).await.unwrap(), 99);
     assert_eq!(store.elapsed(), ms(0));
 }
+
+/// The caller got `Conflict` for the record's key, with the advice to read that value.
+#[tokio::test]
+async fn begun_that_meets_the_record_of_the_next_holder_is_a_loss() {
+    let store = TestStore::new();
+    store.inject(Fault::slow(ms(300)).during(Operation::Read).after(1));
+    let call = tokio::spawn(crate::run(store.client(), 7));
+    store.advance(ms(100)).await;
+    store.lose("k", tairlock::LossReason::Expired);
+    assert_eq!(next_caller(&store).await.unwrap(), 99);
+    let lost = store.run(call).await.unwrap();
+    assert!(lost.as_ref().is_err_and(tairlock::Error::is_lost), "{lost:?}");
+}

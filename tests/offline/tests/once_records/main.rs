@@ -2,11 +2,14 @@
 
 mod background;
 mod blocking;
+mod concurrent;
 mod ends;
 mod errors;
 mod forgotten;
 mod identity;
 mod late_begun;
+mod reconcilers;
+mod stacked;
 mod undo_wait;
 mod waiters;
 

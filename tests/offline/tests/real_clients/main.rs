@@ -5,6 +5,7 @@
 
 mod executor;
 mod network;
+mod programs;
 mod scenarios;
 mod seeded;
 mod world;

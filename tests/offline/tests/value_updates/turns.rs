@@ -193,3 +193,17 @@ async fn exhausted_names_the_key_that_conflicted() {
     let Err(Error::Exhausted { key: Some(key), .. }) = outcome else { panic!("{outcome:?}") };
     assert_eq!(key.as_bytes(), b"busy");
 }
+
+/// The first transfer changed nothing, so all others began together, and 86 or more of them failed.
+#[tokio::test]
+async fn single_attempts_take_turns_behind_an_update_without_a_change() {
+    let store = distant(2);
+    let value = |key: String| store.client().versioned::<i64>(key).default(0).max_attempts(1);
+    store.run(value("shop".into()).create(&0)).await.unwrap();
+    let transfer = async |user: i64| {
+        let both = Values::new((value("shop".into()), value(user.to_string())));
+        both.update(|(shop, _)| Ok::<_, Error>(*shop += user.min(1))).await
+    };
+    assert!(store.run(join_all((0..100).map(transfer))).await.iter().all(Result::is_ok));
+    assert_eq!(stored(&store, "shop").await, Some(99));
+}

@@ -1,5 +1,5 @@
-//! The layers of each published crate: no modules import each other in a circle, and the leaves of `tairlock-core`
-//! import only leaves.
+//! The layers of each published crate: no modules import each other in a circle, and the folders of `tairlock-core` import
+//! only from lower floors.
 
 use tairlock_tidy::{files::root, imports::Imports};
 
@@ -14,9 +14,16 @@ const CRATES: [&str; 8] = [
     "cli",
 ];
 
-/// The top modules of `tairlock-core` that everything else may import.
-const LEAVES: [&str; 10] =
-    ["error", "key", "lease", "op", "options", "process", "sync", "time", "token", "value"];
+/// The top modules of `tairlock-core`, from the lowest floor up. Only those of the lowest floor may import each other.
+const FLOORS: [&[&str]; 7] = [
+    &["error", "key", "lease", "op", "options", "process", "sync", "time", "token", "value"],
+    &["election", "once"],
+    &["proto"],
+    &["telemetry", "doctor", "memory"],
+    &["scope", "dialect"],
+    &["client", "macro_support", "testing"],
+    &["driver", "deprecated"],
+];
 
 fn imports(folder: &str) -> Imports {
     let sources = root().join(folder).join("src");
@@ -36,16 +43,21 @@ fn crates_have_no_import_circle() {
 }
 
 #[test]
-fn core_leaves_import_only_leaves() {
-    fn is_leaf(module: &str) -> bool {
-        module.split("::").next().is_some_and(|top| LEAVES.contains(&top))
-    }
+fn core_folders_import_only_from_lower_floors() {
+    let top = |module: &str| module.split("::").next().unwrap_or_default().to_owned();
+    let floor = |top: &str| {
+        let floor = FLOORS.iter().position(|floor| floor.contains(&top));
+        floor.unwrap_or_else(|| panic!("`{top}` has no floor"))
+    };
     let core = imports("tairlock-core");
     let mut upward = Vec::new();
-    for module in core.modules().filter(|module| is_leaf(module)) {
-        for target in core.from(module).filter(|target| !is_leaf(target)) {
-            upward.push(format!("{module} imports {target}"));
+    for module in core.modules().filter(|module| !module.is_empty()) {
+        for target in core.from(module).filter(|target| !target.is_empty()) {
+            let (from, to) = (top(module), top(target));
+            if from != to && floor(&to) >= floor(&from).max(1) {
+                upward.push(format!("{module} imports {target}"));
+            }
         }
     }
-    assert!(upward.is_empty(), "imports from a leaf upward:\n{}", upward.join("\n"));
+    assert!(upward.is_empty(), "imports that do not lead down:\n{}", upward.join("\n"));
 }

@@ -78,6 +78,7 @@ fn unasync(text: &str) -> String {
     }
     let text = lines.join("\n") + "\n";
     let text = text.replace(".await", "").replace("async fn ", "fn ");
+    let text = text.replace("gate(async {", "gate(|| {");
     text.replace("#[tokio::main] ", "").replace("tairlock::", "tairlock_sync::")
 }
 

@@ -18,20 +18,19 @@ use crate::{
     ConfigError, Confirm, Error, Key, Lease, Operation,
     client::state::ClientState,
     driver::{client::ClientCore, workload::RunningUpdate},
-    macro_support::nested_update::{Body, EndedWrite},
     proto::{
         CacheEntry, RetryBudget, UpdateResult, UpdateSummary, ValueAccess,
         value::{
-            access::maybe_committed,
             transaction::TransactionOutcome,
             update::{TURN, max_delay},
         },
     },
+    scope::nested_update::{Body, EndedWrite},
     telemetry::UpdateTelemetry,
     time::Timestamp,
     value::{
         CachedValue, Change, MAX_VALUES, MAX_VERSION, Part, StoredValue, Transaction, ValueAction,
-        ValueRequest, WriteId, version_exhausted,
+        ValueRequest, WriteId, is_from_clock, version_exhausted,
     },
 };
 
@@ -112,7 +111,8 @@ impl SeveralValues {
         let keys: Arc<[Key]> = self.keys().collect();
         let body = Body::of_several(self.client_id, Arc::clone(&keys), self.first().attempts)?;
         // A nested update would wait for others that wait for the update around it.
-        self.turn = (!Body::is_inside_update()).then(|| Turn::new(state, keys));
+        self.turn =
+            (!Body::is_inside_update()).then(|| Turn::new(state, keys, self.first().attempts == 1));
         self.telemetry = Some(UpdateTelemetry::begin(self.first().name));
         Ok(body)
     }
@@ -223,6 +223,7 @@ impl SeveralValues {
         // Only a version that never returns keeps the server from executing a commit twice. One that merely creates values would
         // create them again after another client has consumed them.
         let is_repeatable = parts.iter().any(|part| part.action.expected().is_some())
+            && self.stored.iter().flatten().flatten().all(|stored| is_from_clock(stored.version))
             && self.values.iter().all(|(request, _)| request.initial_version.is_none());
         Ok(Transaction { parts, guard, is_repeatable })
     }
@@ -262,7 +263,7 @@ impl SeveralValues {
                 (UpdateResult::Failed, Error::Backend { key: Some(key()), operation, error })
             }
             TransactionOutcome::Unknown(error) => {
-                (UpdateResult::Unknown, maybe_committed(key(), error))
+                (UpdateResult::Unknown, Error::MaybeCommitted { key: key(), error })
             }
         };
         self.summary.result = Some(result);
@@ -290,7 +291,7 @@ impl SeveralValues {
         }
         let (timeout, seed) = (client.state.timeouts.response, client.state.next_seed());
         let access = ValueAccess::new(transaction, timeout, self.deadline, seed, self.read_at);
-        Ok(client.run(access.confirmed(confirm)).await)
+        Ok(super::access::send(client, access.confirmed(confirm)).await)
     }
 
     fn first(&self) -> &ValueRequest {

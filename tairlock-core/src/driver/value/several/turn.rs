@@ -20,6 +20,8 @@ pub(super) struct Turn {
     clock: Clock,
     id: u64,
     keys: Arc<[Key]>,
+    /// Whether the update has a single attempt.
+    must_win: bool,
 }
 
 /// The end of the wait for a turn.
@@ -34,15 +36,22 @@ pub(super) enum Waited {
 }
 
 impl Turn {
-    pub(super) fn new(state: &ClientState, keys: Arc<[Key]>) -> Self {
+    pub(super) fn new(state: &ClientState, keys: Arc<[Key]>, must_win: bool) -> Self {
         let id = state.values.with_turns(Turns::next_id);
-        Self { values: Arc::clone(&state.values), clock: state.clock.clone(), id, keys }
+        Self { values: Arc::clone(&state.values), clock: state.clock.clone(), id, keys, must_win }
     }
 
     /// Waits for the turn of the next attempt, until `deadline`.
     pub(super) async fn wait(&self, client: &ClientCore, deadline: Timestamp) -> Waited {
         let now = self.clock.now();
-        self.values.with_turns(|turns| turns.enqueue(self.id, &self.keys, now));
+        self.values.with_turns(|turns| {
+            // The first update leaves a value unchanged, all others begin together, and several of them write it. That costs the
+            // others an attempt, and this one its call.
+            if self.must_win {
+                turns.forbid_sharing(&self.keys);
+            }
+            turns.enqueue(self.id, &self.keys, now);
+        });
         let (mut waited, mut sleep) = (Waited::No, None::<Sleep>);
         let waiting = poll_fn(|cx| {
             loop {

@@ -45,7 +45,8 @@ fn lost_write_is_judged_by_the_stored_value() {
         (&swap, 8, "new", theirs, Err("conflict")),
         (&remove, 8, "other", theirs, Err("conflict")),
         (&remove, 9, "other", theirs, Err("unknown")),
-        (&overwrite, 9, "new", None, Ok(9)),
+        (&overwrite, 9, "new", ours, Ok(9)),
+        (&overwrite, 9, "new", None, Err("unknown")),
         (&overwrite, 9, "new", theirs, Err("unknown")),
         (&overwrite, 9, "other", None, Err("unknown")),
     ] {
@@ -58,6 +59,14 @@ fn lost_write_is_judged_by_the_stored_value() {
         });
         assert_eq!(written, expected, "{op:?} finds {value} at {version} by {write_id:?}");
     }
+}
+
+/// A proxy has sent the write twice, and answers with the conflict of the second one.
+#[test]
+fn conflict_with_the_own_write_is_a_success() {
+    let create = request().create(bytes("new"), WriteId(1));
+    let stored = StoredValue { value: bytes("new"), version: 8, write_id: Some(WriteId(1)) };
+    assert_eq!(outcome(&create, [Ok(Response::Current(stored))]).written(&create).unwrap(), 8);
 }
 
 #[test]

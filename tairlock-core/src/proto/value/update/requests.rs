@@ -13,8 +13,8 @@ use crate::{
     time::Timestamp,
     token::random::SplitMix64,
     value::{
-        BaseValue, CachedValue, MAX_VERSION, NewValue, ValueAction, ValueOp, WriteId,
-        version_exhausted,
+        BaseValue, CachedValue, InitialVersion, MAX_VERSION, NewValue, ValueAction, ValueOp,
+        WriteId, version_exhausted,
     },
 };
 
@@ -62,6 +62,17 @@ impl UpdateQueue {
             self.replace(self.known.clone());
             self.next_turn();
         }
+    }
+
+    /// Returns whether the change of an update that has no outcome is certain to be discarded if the update leaves now.
+    pub(super) fn is_withdrawable(&self, sequence: u64) -> bool {
+        let is_own = |member: &Member| member.caller.sequence == sequence;
+        let own = self.flight.as_ref().filter(|flight| flight.group.members.iter().any(is_own));
+        own.is_none_or(|Flight { group, access, .. }| {
+            // A write that was refused is sent again for the other members, with this change in it.
+            let is_last = group.members.iter().all(|it| is_own(it) || it.waker.is_none());
+            access.is_unsent() || access.is_withdrawable() && is_last
+        })
     }
 
     /// Gives up a request that nobody sends or waits for. Sent again later, it would surprise those who have read the value.
@@ -165,8 +176,10 @@ impl UpdateQueue {
         now: Timestamp,
     ) {
         let op = ValueOp { key: key.clone(), action };
+        let first = group.members.first().map_or(InitialVersion::Clock, |it| it.caller.terms.first);
         let access = ValueAccess::new(op, sender.timeout, deadline, sender.random.next(), now)
-            .confirmed(group.confirm());
+            .confirmed(group.confirm())
+            .beginning_at(first);
         let claim =
             group.has_changes.then(|| self.conflicts.claim_use(group.oldest(), now)).flatten();
         self.flight = Some(Flight::new(group, access, self.next_sequence, claim, now));

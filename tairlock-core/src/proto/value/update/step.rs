@@ -2,10 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::{
-    BackendError, Error, Key, Operation,
-    proto::value::access::{backend, maybe_committed},
-};
+use crate::{BackendError, Error, Key, Operation, proto::value::access::backend};
 
 /// The next step of an update, or its end.
 #[derive(Debug)]
@@ -71,7 +68,7 @@ impl UpdateStep {
                 Err(Error::Exhausted { key: Some(key), attempts, elapsed })
             }
             Self::Failed(operation, error) => Err(backend(key, operation, error)),
-            Self::Unknown(error) => Err(maybe_committed(key, error)),
+            Self::Unknown(error) => Err(Error::MaybeCommitted { key, error }),
             Self::Closed => Err(Error::Closed),
         }
     }

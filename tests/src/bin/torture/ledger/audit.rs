@@ -2,12 +2,13 @@
 
 use super::log::{Entry, Route};
 
-/// The payments of a round by their final state. The last three are those whose outcome is unknown, by cause.
+/// The payments of a round by their final state. The last four are those whose outcome is unknown, by cause.
 #[derive(Debug, Default)]
 pub(super) struct Totals {
     requests: u64,
     paid: u64,
     interrupted: u64,
+    failed_midway: u64,
     lost_in_failover: u64,
     process_died: u64,
 }
@@ -16,7 +17,9 @@ pub(super) struct Totals {
 struct Payment {
     receivers: Vec<u32>,
     charges: Vec<(u32, String)>,
+    debits: u32,
     is_interrupted: bool,
+    has_failed_midway: bool,
     is_lost_in_failover: bool,
     is_known: Option<bool>,
 }
@@ -37,6 +40,8 @@ pub(super) fn audit(count: u64, log: Vec<Entry>) -> (Totals, Vec<String>) {
             Entry::Charged { payment, process, receipt } => {
                 payments[payment as usize].charges.push((process, receipt))
             }
+            Entry::Debited { payment } => payments[payment as usize].debits += 1,
+            Entry::FailedMidway { payment } => payments[payment as usize].has_failed_midway = true,
             Entry::Interrupted { payment } => payments[payment as usize].is_interrupted = true,
             Entry::Acknowledged { payment, receipt } => {
                 if !payments[payment as usize].charges.iter().any(|charge| charge.1 == receipt) {
@@ -58,6 +63,12 @@ pub(super) fn audit(count: u64, log: Vec<Entry>) -> (Totals, Vec<String>) {
         if payment.charges.len() > 1 {
             report(number, "was charged more than once");
         }
+        if payment.debits > 1 {
+            report(number, "was debited more than once");
+        }
+        if payment.debits == 0 && !payment.charges.is_empty() && Route::of(number) != Route::Layer {
+            report(number, "has lost its debit");
+        }
         if payment.is_interrupted && Route::of(number) != Route::Cancellable {
             report(number, "was interrupted, although its body must finish");
         }
@@ -69,6 +80,7 @@ pub(super) fn audit(count: u64, log: Vec<Entry>) -> (Totals, Vec<String>) {
         match payment.is_known {
             Some(true) => totals.paid += 1,
             Some(false) if payment.is_interrupted => totals.interrupted += 1,
+            Some(false) if payment.has_failed_midway => totals.failed_midway += 1,
             Some(false) if payment.is_lost_in_failover => totals.lost_in_failover += 1,
             Some(false) if has_died => totals.process_died += 1,
             Some(false) => report(number, "has an unknown outcome without a cause"),
@@ -84,7 +96,16 @@ mod tests {
 
     fn violations(is_known: bool, entries: &[Entry]) -> Vec<String> {
         let charged = Entry::Charged { payment: 0, process: 1, receipt: "a".into() };
-        audit(1, [&[charged], entries, &[Entry::Final { payment: 0, is_known }]].concat()).1
+        audit(
+            1,
+            [
+                &[charged, Entry::Debited { payment: 0 }],
+                entries,
+                &[Entry::Final { payment: 0, is_known }],
+            ]
+            .concat(),
+        )
+        .1
     }
 
     #[test]
@@ -94,6 +115,15 @@ mod tests {
         assert_eq!(
             violations(true, &told("b")),
             ["payment 0 (Cancellable) was acknowledged without its charge"]
+        );
+    }
+
+    #[test]
+    fn second_debit_is_found() {
+        let again = [Entry::Debited { payment: 0 }];
+        assert_eq!(
+            violations(true, &again),
+            ["payment 0 (Cancellable) was debited more than once"]
         );
     }
 

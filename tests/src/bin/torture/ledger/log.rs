@@ -24,6 +24,14 @@ pub(super) enum Entry {
         process: u32,
         receipt: String,
     },
+    /// The shop's books have a debit, after all faults.
+    Debited {
+        payment: u64,
+    },
+    /// A body has failed after it had begun its debit.
+    FailedMidway {
+        payment: u64,
+    },
     /// A body was dropped before its end.
     Interrupted {
         payment: u64,

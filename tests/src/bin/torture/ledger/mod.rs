@@ -3,6 +3,7 @@
 //! The bank is an append-only log outside of the server, so no failover can hide a charge from the audit.
 
 mod audit;
+mod books;
 mod customers;
 mod fleet;
 mod log;
@@ -127,6 +128,9 @@ fn play(
     // After a graceful shutdown, no result is waiting to be stored.
     fleet.restart_all();
     Customers::new(count, fleet.addresses(), &log).ask_again(random.next());
+    for payment in books::debits(&primary.url())? {
+        log.append(&Entry::Debited { payment });
+    }
     Ok(())
 }
 

@@ -26,6 +26,7 @@ use tokio::{
 };
 
 use super::{
+    books::{book, book_blocking},
     log::{Entry, KEY_PREFIX, Log, Route},
     pause,
 };
@@ -54,6 +55,8 @@ struct Service {
 enum Failure {
     #[error("the bank has declined, and charged nothing")]
     Declined,
+    #[error("the debit or the reservation has failed")]
+    Midway,
     #[error(transparent)]
     Library(#[from] Error),
 }
@@ -147,19 +150,37 @@ impl Service {
     #[run_once(key = key(payment), ttl = TTL, using = self.blocking)]
     fn pay_blocking(&self, payment: u64) -> Result<String, Failure> {
         pause(BANK_DELAY);
-        let charged = self.charge(payment);
+        let attempt = self.authorise()?;
+        book_blocking(&self.blocking, payment, attempt).map_err(|_| self.failed_midway(payment))?;
+        let receipt = self.charge(payment, attempt);
         pause(self.reply_delay(payment));
-        charged
+        Ok(receipt)
     }
 
     #[expect(clippy::disallowed_methods, reason = "the bank takes time")]
     async fn call_bank(&self, payment: u64) -> Result<String, Failure> {
         let mut call = BankCall { log: &self.log, unfinished: Some(payment) };
-        tokio::time::sleep(BANK_DELAY).await;
-        let charged = self.charge(payment);
-        tokio::time::sleep(self.reply_delay(payment)).await;
+        let charged = async {
+            tokio::time::sleep(BANK_DELAY).await;
+            let attempt = self.authorise()?;
+            // Under the layer, the handler itself says what an error means.
+            if Route::of(payment) != Route::Layer {
+                book(&self.client, payment, attempt)
+                    .await
+                    .map_err(|_| self.failed_midway(payment))?;
+            }
+            let receipt = self.charge(payment, attempt);
+            tokio::time::sleep(self.reply_delay(payment)).await;
+            Ok(receipt)
+        };
+        let charged = charged.await;
         call.unfinished.take();
         charged
+    }
+
+    fn failed_midway(&self, payment: u64) -> Failure {
+        self.log.append(&Entry::FailedMidway { payment });
+        Failure::Midway
     }
 
     /// Returns the time until the bank replies, which leaves the customer time to disconnect if that is due.
@@ -169,15 +190,17 @@ impl Service {
         BANK_DELAY * 20
     }
 
-    /// The bank declines every tenth attempt, so that records are undone too.
-    fn charge(&self, payment: u64) -> Result<String, Failure> {
-        let (process, attempt) = (process::id(), self.attempts.fetch_add(1, Relaxed));
-        if attempt % 10 == 9 {
-            return Err(Failure::Declined);
-        }
+    /// Returns the number of this attempt. The bank declines every tenth one, so that records are undone too.
+    fn authorise(&self) -> Result<u64, Failure> {
+        let attempt = self.attempts.fetch_add(1, Relaxed);
+        if attempt % 10 == 9 { Err(Failure::Declined) } else { Ok(attempt) }
+    }
+
+    fn charge(&self, payment: u64, attempt: u64) -> String {
+        let process = process::id();
         let receipt = format!("{process}-{attempt}");
         self.log.append(&Entry::Charged { payment, process, receipt: receipt.clone() });
-        Ok(receipt)
+        receipt
     }
 }
 
@@ -202,6 +225,7 @@ impl IntoResponse for Failure {
                 (StatusCode::PAYMENT_REQUIRED, Extension(RequestOutcome::NotExecuted))
                     .into_response()
             }
+            Self::Midway => StatusCode::SERVICE_UNAVAILABLE.into_response(),
             Self::Library(Error::OutcomeUnknown { .. }) => {
                 (StatusCode::CONFLICT, "unfinished").into_response()
             }

@@ -13,7 +13,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use super::effects::{report_commit, report_failure, with_unknown_outcome};
+use super::effects::with_unknown_outcome;
 use crate::{Error, Key, telemetry::log_nested_write};
 
 thread_local! {
@@ -50,13 +50,13 @@ impl Keys {
 
 /// A write of a value that has ended.
 #[derive(Clone, Copy, Debug)]
-pub struct EndedWrite<'a> {
+pub(crate) struct EndedWrite<'a> {
     /// The value's key.
-    pub key: &'a Key,
+    pub(crate) key: &'a Key,
     /// Whether the write was executed.
-    pub is_committed: bool,
+    pub(crate) is_committed: bool,
     /// Whether a write of its kind can return [`Error::Conflict`].
-    pub may_conflict: bool,
+    pub(crate) may_conflict: bool,
 }
 
 impl Body {
@@ -116,7 +116,6 @@ impl Body {
     /// caller would charge again.
     #[must_use]
     pub fn commit_failed(&self, error: Error, has_body_failed: bool) -> Error {
-        report_failure(&error);
         if has_body_failed || self.may_run_again { error } else { with_unknown_outcome(error) }
     }
 
@@ -133,13 +132,10 @@ impl Body {
 }
 
 impl EndedWrite<'_> {
-    /// Reports a commit to an enclosing `once`. Warns if the caller is a body whose next run would repeat a commit.
-    pub fn record(self) {
+    /// Warns if the caller is a body whose next run would repeat a commit.
+    pub(crate) fn record(self) {
         // The standard mutex: that of loom and shuttle cannot be a static.
         static REPORTED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
-        if self.is_committed {
-            report_commit();
-        }
         let places = RUNNING.try_with(|running| {
             let mut running = running.borrow_mut();
             let place = |body: &mut Body| body.is_repeated(self).then_some(body.place);

@@ -1,0 +1,56 @@
+//! [`UnconfirmedEnd`]: the end of a run that the primary has, and that a failover may still lose.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{
+    record::{Record, RecordValue},
+    retries::{Retries, is_outage},
+};
+use crate::{Error, Key, driver::tracked::Tracked, telemetry::once::log_unrecorded_run};
+
+/// How long the client waits for the replicas: twice the time after which sentinels take a primary for dead, by default.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// An end that too few replicas have acknowledged. Its caller has returned, and its lock is free.
+///
+/// Without this, a failover would bring back *begun*, and callers would get an unknown outcome that this client knows. The write
+/// needs no lock, because it replaces only the *begun* of its own run, and never a record that was resolved or forgotten.
+pub(super) struct UnconfirmedEnd<R> {
+    pub(super) record: Record<R>,
+    pub(super) begun: R,
+    pub(super) end: Option<R>,
+    /// The key of the work.
+    pub(super) key: Key,
+    /// How long the attempts go on after the client was closed.
+    pub(super) ttl: Duration,
+}
+
+impl<R: RecordValue> UnconfirmedEnd<R> {
+    /// Repeats the end in a background task, until the replicas have it.
+    pub(super) fn confirm_in_background(mut self, first_error: Error) {
+        let client = Arc::clone(&self.record.client);
+        let pending = client.pending_work();
+        let task = async move {
+            if let Err(error) = self.confirm(first_error).await {
+                log_unrecorded_run(&self.key, &error);
+                pending.give_up();
+            }
+        };
+        client.io.spawn_background(Box::pin(Tracked::background(&client.state.clock, task)));
+        client.state.clock.run_background();
+    }
+
+    async fn confirm(&mut self, mut last_error: Error) -> Result<(), Error> {
+        let client = Arc::clone(&self.record.client);
+        let mut retries = Retries::until(&client, client.state.clock.now() + LIMIT);
+        while retries.pause_unless_closed(&client, self.ttl).await {
+            match self.record.try_confirm(&self.begun, self.end.as_ref()).await {
+                Ok(true) => return Ok(()),
+                Ok(false) => {}
+                Err(error) if is_outage(&error) || error.is_transient() => last_error = error,
+                Err(error) => return Err(error),
+            }
+        }
+        Err(last_error)
+    }
+}

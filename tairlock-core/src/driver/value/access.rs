@@ -1,0 +1,111 @@
+//! Single reads and writes of values. Each write is open for an enclosing `once` until its caller has the answer.
+
+use std::sync::{Arc, Mutex};
+
+use crate::{
+    Error, Key, Operation,
+    driver::{client::ClientCore, lock, run::run, tracked::Tracked},
+    op::Op,
+    proto::{CacheEntry, ValueAccess, fenced_write, value::access::Accessible},
+    scope::{effects::OpenWrite, nested_update::EndedWrite},
+    value::{FencedAction, FencedValue, StoredValue, ValueAction, ValueOp, ValueRequest},
+};
+
+/// Reads the value of `request`, whose last known content is `cached`.
+///
+/// # Errors
+/// As `Versioned::read`.
+pub async fn read(
+    client: &ClientCore,
+    request: &ValueRequest,
+    cached: &CacheEntry,
+) -> Result<Option<StoredValue>, Error> {
+    let op = request.read();
+    let outcome = client.run(begin_access(client, request, op.clone())?).await;
+    cached.observe(&outcome.known(&op));
+    outcome.read(&op)
+}
+
+/// Executes the write `op` on the value of `request`, and returns the version.
+///
+/// # Errors
+/// As `Versioned::compare_and_set`.
+pub async fn write(
+    client: &ClientCore,
+    request: &ValueRequest,
+    cached: &CacheEntry,
+    op: ValueOp,
+) -> Result<u64, Error> {
+    let access = begin_access(client, request, op.clone())?.confirmed(request.confirm);
+    let outcome = send(client, access).await;
+    cached.observe(&outcome.known(&op));
+    let may_conflict = !matches!(op.action, ValueAction::Overwrite { .. });
+    EndedWrite { key: &op.key, is_committed: ValueOp::is_written(&outcome), may_conflict }.record();
+    outcome.written(&op)
+}
+
+/// Writes the fenced value at `key`.
+///
+/// # Errors
+/// As `Fenced::set`.
+pub async fn write_fenced(
+    client: &ClientCore,
+    key: &Key,
+    value: Arc<[u8]>,
+    fence: u64,
+) -> Result<(), Error> {
+    let op = Op::Fenced(key.clone(), FencedAction::Set(FencedValue { value, fence }));
+    let mut write = OpenWrite::begin();
+    // After a second attempt had succeeded, the first could still replace the next write.
+    let written =
+        client.request(op, false).await.and_then(|it| fenced_write(key.clone(), fence, it));
+    write.end(written.is_ok());
+    written.inspect(|()| EndedWrite { key, is_committed: true, may_conflict: false }.record())
+}
+
+fn begin_access(
+    client: &ClientCore,
+    request: &ValueRequest,
+    op: ValueOp,
+) -> Result<ValueAccess, Error> {
+    check_executor(client, &request.key)?;
+    let (timeout, seed, now) =
+        (client.state.timeouts.response, client.state.next_seed(), client.state.clock.now());
+    let access = ValueAccess::new(op, timeout, now + request.timeout, seed, now);
+    Ok(access.beginning_at(request.first_version()))
+}
+
+/// Checks that the current thread can run a call on the value at `key`.
+pub(in crate::driver) fn check_executor(client: &ClientCore, key: &Key) -> Result<(), Error> {
+    let failed =
+        |error| Error::Backend { key: Some(key.clone()), operation: Operation::Read, error };
+    client.io.check_executor().map_err(failed)
+}
+
+/// Runs `access` to its end.
+pub(super) async fn send<A>(client: &ClientCore, access: ValueAccess<A>) -> A::Outcome
+where
+    A: Accessible<Outcome: Send> + Send,
+{
+    let write = if access.op().is_write() { OpenWrite::begin() } else { OpenWrite::default() };
+    let (mut sent, clock) = (Sent { access: Mutex::new(access), write }, &client.state.clock);
+    // On the heap: it is large, and every caller's future would hold room for it.
+    let outcome =
+        Box::pin(Tracked::new(clock, run(&sent.access, client, None, (&*client.io, clock)))).await;
+    sent.write.end(A::is_written(&outcome));
+    outcome
+}
+
+/// An access under way. If it is dropped between attempts that were all refused, its write is withdrawn.
+struct Sent<A: Accessible> {
+    access: Mutex<ValueAccess<A>>,
+    write: OpenWrite,
+}
+
+impl<A: Accessible> Drop for Sent<A> {
+    fn drop(&mut self) {
+        if lock(&self.access).is_withdrawable() {
+            self.write.end(false);
+        }
+    }
+}

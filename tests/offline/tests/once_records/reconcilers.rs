@@ -1,0 +1,81 @@
+//! A reconciliation settles only the run that its caller has examined.
+
+use tairlock::{
+    Once, OnceRun, OnceStatus, Operation,
+    testing::{Fault, TestStore},
+};
+
+use crate::{DECLINED, Outcome, RECORD, assert_unknown, interrupt, ms, next_caller, secs};
+
+async fn run_of(once: &Once<u32>) -> OnceRun {
+    match once.status().await.unwrap() {
+        OnceStatus::Unknown { run, .. } | OnceStatus::Running { run, .. } => run,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn second_reconciler_leaves_the_retry_alone() {
+    let store = TestStore::new();
+    let once = store.client().once::<u32>("k");
+    // Records of release 0.1.2 differ in nothing but their ids.
+    let record = store.client().versioned::<()>(RECORD).text();
+    record.create(&"begun 01\n".to_owned()).await.unwrap();
+    let first = run_of(&once).await;
+    assert!(once.forget_run(&first).await.unwrap());
+    record.create(&"begun 02\n".to_owned()).await.unwrap();
+    assert!(
+        !once.forget_run(&first).await.unwrap() && !once.resolve_run(&first, &1).await.unwrap()
+    );
+    assert_unknown(once.forget_run(&OnceRun::default()).await);
+    assert_unknown(next_caller(&store).await);
+
+    let second = run_of(&once).await;
+    assert_eq!(second.id().as_deref(), Some("0000000000000002"));
+    assert!(once.resolve_run(&second, &2).await.unwrap());
+    assert!(!once.forget_run(&second).await.unwrap());
+    assert_eq!(next_caller(&store).await.unwrap(), 2);
+}
+
+#[tokio::test]
+async fn run_in_progress_is_refused() {
+    for form in 0..4 {
+        let store = TestStore::new();
+        let (client, operator) = (store.client(), store.machine("operator").once::<u32>("k"));
+        store.inject(Fault::slow(ms(500)).on("bank").during(Operation::Read));
+        tokio::spawn(async move {
+            let body = async |attempt: tairlock::OnceAttempt| {
+                attempt.mark_unknown();
+                client.versioned::<u32>("bank").read().await.and(Outcome::<u32>::Err(DECLINED))
+            };
+            client.once("k").run(body).await
+        });
+        store.advance(ms(100)).await;
+        let running = run_of(&operator).await;
+        if form >= 2 {
+            store.advance(secs(1)).await;
+        }
+        assert_unknown(match form {
+            0 => store.run(operator.forget_unknown()).await,
+            1 => store.run(operator.resolve(&1)).await,
+            2 => operator.forget_run(&running).await,
+            _ => operator.resolve_run(&running, &1).await,
+        });
+        assert_unknown(next_caller(&store).await);
+    }
+}
+
+#[tokio::test]
+async fn rerun_that_ends_during_the_wait_is_refused() {
+    let store = TestStore::new();
+    let (once, operator) =
+        (store.client().once::<u32>("k"), store.machine("operator").once::<u32>("k"));
+    interrupt(&once).await;
+    store.inject(Fault::slow(ms(500)).from_machine("operator").during(Operation::Inspect).on("k"));
+    store.inject(Fault::command_lost().from_machine("operator").during(Operation::Acquire));
+    let forgotten = tokio::spawn(async move { operator.forget_unknown().await });
+    store.advance(ms(600)).await;
+    interrupt(&once.rerun_unknown(true)).await;
+    store.advance(secs(3)).await;
+    assert_unknown(forgotten.await.unwrap());
+}
