@@ -20,7 +20,9 @@ fn idle_connection_is_checked_if_op_cannot_repeat() {
         (Op::Fenced(key(), set), true),
         (value(ValueAction::Overwrite { new: new.clone(), first: InitialVersion::Clock }), true),
         (value(ValueAction::Create { new: new.clone(), first: InitialVersion::Clock }), true),
-        (value(ValueAction::Swap { expected: 1, base: None, new }), false),
+        (value(ValueAction::Swap { expected: 1, base: None, new: new.clone() }), true),
+        (value(ValueAction::Swap { expected: 1 << 50, base: None, new }), false),
+        (Op::Resize { key: key(), permits: 2 }, true),
         (Op::Fenced(key(), FencedAction::Get), false),
         (Op::Inspect(key()), false),
     ] {

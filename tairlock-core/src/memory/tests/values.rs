@@ -14,7 +14,7 @@ fn create(name: &str, first: InitialVersion) -> Op {
 
 #[test]
 fn first_version_is_above_the_clock_and_earlier_ones() {
-    const CLOCK: u64 = 1_000_000_000;
+    const CLOCK: u64 = crate::value::FIRST_CLOCK_VERSION + 1_000_000_000;
     const FOREIGN: u64 = 1 << 52;
     for (earlier, next) in
         [(7, CLOCK), (CLOCK, CLOCK + 1), (FOREIGN - 1, FOREIGN), (FOREIGN, CLOCK)]

@@ -295,20 +295,19 @@ impl Accessible for ValueOp {
     }
 
     fn answered(&self, response: Response, ambiguous: Option<BackendError>) -> ValueOutcome {
-        let fate = match &response {
-            Response::Current(stored) => resolve(&self.action, stored),
-            _ => WriteFate::Unknown,
-        };
-        match (fate, response, ambiguous) {
-            // Even without a lost reply: a proxy may have sent the write twice.
-            (WriteFate::Done, Response::Current(stored), _) => {
-                ValueOutcome::Written(self.action.expected().map_or(stored.version, |it| it + 1))
-            }
+        let Some(error) = ambiguous else { return unambiguous(&self.action, response) };
+        match response {
             // The write was executed now, and therefore not before.
-            (_, response @ (Response::Written(_) | Response::Removed), _)
-            | (WriteFate::NotDone, response, _)
-            | (_, response, None) => unambiguous(&self.action, response),
-            (_, _, Some(error)) => ValueOutcome::Unknown(error),
+            Response::Written(_) | Response::Removed => unambiguous(&self.action, response),
+            Response::Current(stored) => match resolve(&self.action, &stored) {
+                WriteFate::Done => ValueOutcome::Written(match self.action.expected() {
+                    Some(expected) => expected + 1,
+                    None => stored.version,
+                }),
+                WriteFate::NotDone => ValueOutcome::Conflict(Some(stored)),
+                WriteFate::Unknown => ValueOutcome::Unknown(error),
+            },
+            _ => ValueOutcome::Unknown(error),
         }
     }
 
@@ -359,11 +358,13 @@ pub(super) fn resolve(action: &ValueAction, stored: &StoredValue) -> WriteFate {
     match action {
         // The stored version is the one that this write would have. A foreign write id or another value proves
         // another client's write. An equal value without a write id proves nothing.
-        ValueAction::Swap { expected, new, .. } if stored.version == expected + 1 => {
+        ValueAction::Swap { expected, new, .. }
+            if Some(stored.version) == expected.checked_add(1) =>
+        {
             let another = stored.write_id.is_some() || stored.value != new.value;
             if another { WriteFate::NotDone } else { WriteFate::Unknown }
         }
-        ValueAction::Remove { expected, .. } if stored.version == expected + 1 => {
+        ValueAction::Remove { expected, .. } if Some(stored.version) == expected.checked_add(1) => {
             WriteFate::NotDone
         }
         _ => WriteFate::Unknown,

@@ -48,10 +48,12 @@ impl Accessible for Transaction {
                 return Self::failed(error, self.is_commit());
             }
         };
-        match (fate(self, &found, loss.is_some()), ambiguous) {
-            (WriteFate::Done, _) => return TransactionOutcome::Committed,
-            (WriteFate::Unknown, Some(error)) => return TransactionOutcome::Unknown(error),
-            _ => {}
+        if let Some(error) = ambiguous {
+            match fate(self, &found, loss.is_some()) {
+                WriteFate::Done => return TransactionOutcome::Committed,
+                WriteFate::Unknown => return TransactionOutcome::Unknown(error),
+                WriteFate::NotDone => {}
+            }
         }
         loss.map_or(TransactionOutcome::Found(found), TransactionOutcome::Lost)
     }

@@ -38,13 +38,17 @@ fn refused(kind: BackendErrorKind) -> Result<Response, BackendError> {
 #[test]
 fn lost_write_is_judged_by_the_stored_value() {
     let (ours, theirs) = (Some(WriteId(1)), Some(WriteId(2)));
-    let swap = request().swap(bytes("new"), 7, WriteId(1));
-    let (remove, overwrite) = (request().remove(7), request().overwrite(bytes("new"), WriteId(1)));
+    const READ: u64 = crate::value::FIRST_CLOCK_VERSION;
+    let [swap, fixed] = [READ, 7].map(|version| request().swap(bytes("new"), version, WriteId(1)));
+    let (remove, overwrite) =
+        (request().remove(READ), request().overwrite(bytes("new"), WriteId(1)));
     for (op, version, value, write_id, expected) in [
-        (&swap, 8, "new", ours, Ok(8)),
-        (&swap, 8, "new", theirs, Err("conflict")),
-        (&remove, 8, "other", theirs, Err("conflict")),
-        (&remove, 9, "other", theirs, Err("unknown")),
+        (&swap, READ + 1, "new", ours, Ok(READ + 1)),
+        (&swap, READ + 1, "new", theirs, Err("conflict")),
+        (&fixed, 8, "new", ours, Ok(8)),
+        (&fixed, 8, "new", theirs, Err("unknown")),
+        (&remove, READ + 1, "other", theirs, Err("conflict")),
+        (&remove, READ + 2, "other", theirs, Err("unknown")),
         (&overwrite, 9, "new", ours, Ok(9)),
         (&overwrite, 9, "new", None, Err("unknown")),
         (&overwrite, 9, "new", theirs, Err("unknown")),
@@ -53,20 +57,14 @@ fn lost_write_is_judged_by_the_stored_value() {
         let stored = StoredValue { value: bytes(value), version, write_id };
         let written = outcome(op, [Err(lost()), Ok(Response::Current(stored))]).written(op);
         let written = written.map_err(|error| match error {
-            Error::Conflict { expected: Some(7), found: Some(8), .. } => "conflict",
+            Error::Conflict { expected: Some(READ), found, .. } if found == Some(version) => {
+                "conflict"
+            }
             Error::MaybeCommitted { .. } => "unknown",
             other => panic!("{other:?}"),
         });
         assert_eq!(written, expected, "{op:?} finds {value} at {version} by {write_id:?}");
     }
-}
-
-/// A proxy has sent the write twice, and answers with the conflict of the second one.
-#[test]
-fn conflict_with_the_own_write_is_a_success() {
-    let create = request().create(bytes("new"), WriteId(1));
-    let stored = StoredValue { value: bytes("new"), version: 8, write_id: Some(WriteId(1)) };
-    assert_eq!(outcome(&create, [Ok(Response::Current(stored))]).written(&create).unwrap(), 8);
 }
 
 #[test]
