@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tairlock::Lease;
 use tairlock_core::time::Timestamp;
 
 /// The times of the signals. The processes of one machine share the clock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(from = "[u64; 3]", into = "[u64; 3]")]
 pub(super) struct Deadlines {
     /// The time of SIGTERM.
     pub(super) terminate_at: Timestamp,
@@ -29,5 +31,20 @@ impl Deadlines {
     /// Returns the time at which the watchdog has failed to do its work.
     pub(super) fn overdue_at(&self) -> Timestamp {
         self.kill_at + self.valid_until.since(self.kill_at) / 2
+    }
+}
+
+impl From<[u64; 3]> for Deadlines {
+    fn from(nanos: [u64; 3]) -> Self {
+        let [terminate_at, kill_at, valid_until] = nanos.map(Timestamp::from_nanos);
+        Self { terminate_at, kill_at, valid_until }
+    }
+}
+
+impl From<Deadlines> for [u64; 3] {
+    fn from(Deadlines { terminate_at, kill_at, valid_until }: Deadlines) -> Self {
+        let nanos = |time: Timestamp| time.since(Timestamp::default()).as_nanos();
+        [terminate_at, kill_at, valid_until]
+            .map(|time| u64::try_from(nanos(time)).unwrap_or(u64::MAX))
     }
 }

@@ -1,18 +1,14 @@
 //! The messages between `run`, its watchdog and the launcher.
 
-use std::{
-    io::{self, PipeWriter, Write as _},
-    str::SplitWhitespace,
-};
+use std::io::{self, PipeWriter, Write as _};
 
 use serde::{Deserialize, Serialize};
-use tairlock_core::time::Timestamp;
 
 use super::deadlines::Deadlines;
 use crate::exit_code;
 
-/// A message to the watchdog.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A message to the watchdog, as a line of JSON.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub(super) enum Instruction {
     /// The lease was renewed.
     Renew(Deadlines),
@@ -30,29 +26,12 @@ impl Instruction {
 
     /// Returns the message as a line.
     pub(super) fn encode(self) -> String {
-        match self {
-            Self::Renew(Deadlines { terminate_at, kill_at, valid_until }) => {
-                let [terminate, kill, valid] = [terminate_at, kill_at, valid_until].map(nanos);
-                format!("renew {terminate} {kill} {valid}\n")
-            }
-            Self::Forward(signal) => format!("forward {signal}\n"),
-            Self::End => "end\n".to_owned(),
-        }
+        serde_json::to_string(&self).expect("numbers are JSON") + "\n"
     }
 
     /// Parses a line.
     pub(super) fn parse(line: &str) -> Option<Self> {
-        let mut words = line.split_whitespace();
-        match words.next()? {
-            "renew" => Some(Self::Renew(Deadlines {
-                terminate_at: timestamp(&mut words)?,
-                kill_at: timestamp(&mut words)?,
-                valid_until: timestamp(&mut words)?,
-            })),
-            "forward" => words.next()?.parse().ok().map(Self::Forward),
-            "end" => Some(Self::End),
-            _ => None,
-        }
+        serde_json::from_str(line).ok()
     }
 }
 
@@ -123,27 +102,19 @@ impl Outcome {
     }
 }
 
-fn nanos(time: Timestamp) -> u128 {
-    time.since(Timestamp::default()).as_nanos()
-}
-
-fn timestamp(words: &mut SplitWhitespace<'_>) -> Option<Timestamp> {
-    Some(Timestamp::from_nanos(words.next()?.parse().ok()?))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn messages_are_read_as_they_were_written() {
-        let at = Timestamp::from_nanos;
+        let at = tairlock_core::time::Timestamp::from_nanos;
         let deadlines =
             Deadlines { terminate_at: at(1), kill_at: at(2), valid_until: at(u64::MAX) };
         for message in [Instruction::Renew(deadlines), Instruction::Forward(15), Instruction::End] {
             assert_eq!(Instruction::parse(&message.encode()), Some(message));
         }
-        assert_eq!(Instruction::parse("renew 1 2"), None);
+        assert_eq!(Instruction::parse(r#"{"Renew":[1,2]}"#), None);
     }
 
     #[test]

@@ -122,7 +122,7 @@ pub fn parse_diagnostics(
         facts.tracks = Some(false);
     }
     if let Reply::Error(error) = queue
-        && matches!(error.kind(), BackendErrorKind::Permission | BackendErrorKind::Unsupported)
+        && error.is_denied()
     {
         facts.queue_refused = Some(error.to_string());
     } else if let Reply::Error(error) = hint

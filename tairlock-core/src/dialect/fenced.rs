@@ -11,8 +11,8 @@ use crate::{
     value::{FencedAction, FencedValue},
 };
 
-static GET: LuaScript = lua_script!("fenced_get.lua");
-static SET: LuaScript = lua_script!("fenced_set.lua");
+static GET: LuaScript = lua_script!("fenced_load.lua", "fenced_get.lua");
+static SET: LuaScript = lua_script!("fenced_load.lua", "fenced_set.lua");
 
 /// The actions on a fenced value, as scripts on a hash.
 pub(super) static HASH: ScriptEncoding = script_encoding!(encode, decode);

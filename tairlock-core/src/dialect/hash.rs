@@ -14,10 +14,11 @@ use crate::{
     },
 };
 
-static READ: LuaScript = lua_script!("value_read.lua");
-static SWAP: LuaScript = lua_script!("value_base.lua", "value_expiry.lua", "value_swap.lua");
-static PUT: LuaScript = lua_script!("value_expiry.lua", "value_put.lua");
-static REMOVE: LuaScript = lua_script!("value_base.lua", "value_remove.lua");
+static READ: LuaScript = lua_script!("value_load.lua", "value_read.lua");
+static SWAP: LuaScript =
+    lua_script!("value_base.lua", "value_expiry.lua", "value_load.lua", "value_swap.lua");
+static PUT: LuaScript = lua_script!("value_expiry.lua", "value_load.lua", "value_put.lua");
+static REMOVE: LuaScript = lua_script!("value_base.lua", "value_load.lua", "value_remove.lua");
 
 /// The length of a SHA-1 digest in hexadecimal. Only shorter values stand for themselves, so none is taken for a digest.
 const DIGEST_DIGITS: usize = 40;

@@ -2,10 +2,8 @@
 
 use std::{
     fmt,
-    future::poll_fn,
     pin::pin,
     sync::{Arc, Mutex},
-    task::Poll,
     time::Duration,
 };
 
@@ -13,7 +11,7 @@ use event_listener::Event;
 
 use super::{
     backend::{self, Backend, ConnectionRole},
-    io::{BoxFuture, Io, sleep_past},
+    io::{BoxFuture, Io, before, sleep_past},
     listener::Listener,
     run::{Transport, run},
     tracked::Tracked,
@@ -139,22 +137,19 @@ impl ClientCore {
         if self.io.check_executor().is_err() {
             return false;
         }
-        let mut done = pin!(async {
+        let done = pin!(async {
             loop {
                 let progress = self.workload.listen();
                 if is_done() {
-                    return true;
+                    return;
                 }
                 progress.await;
             }
         });
         let clock = &self.state.clock;
-        let mut over = pin!(sleep_past(&*self.io, clock, clock.now() + limit));
-        let first = poll_fn(|cx| match done.as_mut().poll(cx) {
-            Poll::Pending => over.as_mut().poll(cx).map(|()| false),
-            ready => ready,
-        });
-        Tracked::new(clock, first).await
+        let deadline = clock.now() + limit;
+        let timer = || Box::pin(sleep_past(&*self.io, clock, deadline));
+        Tracked::new(clock, before(done, timer)).await.is_some()
     }
 
     fn stop(&self) {

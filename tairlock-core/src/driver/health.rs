@@ -3,9 +3,11 @@
 //! A read proves too little, because a replica, a full server and one that lacks replicas all answer reads. The check sends bare
 //! operations, so it has no lease, and it appears in no span or metric of the program's locks.
 
-use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
+use std::{pin::pin, time::Duration};
 
-use super::{client::ClientCore, concurrent::join_all, io::BoxFuture, tracked::Tracked};
+use super::{
+    client::ClientCore, concurrent::join_all, io::BoxFuture, io::before, tracked::Tracked,
+};
 use crate::{
     BackendError, BackendErrorKind, ConfigError, Error, Key, Operation, Ttl,
     client::state::ClientState,
@@ -32,15 +34,9 @@ pub async fn check_health(client: &ClientCore, timeout: Duration) -> Result<(), 
     let clock = &client.state.clock;
     let deadline = clock.now() + timeout;
     // Each request has a timeout too, but a wait for replicas or for a pooled connection can outlast it.
-    let (mut probing, mut sleep) = (pin!(probe_all(client, deadline)), None);
-    let bounded = poll_fn(|cx| match probing.as_mut().poll(cx) {
-        Poll::Pending => {
-            let sleep = sleep.get_or_insert_with(|| client.io.sleep_until_on(clock, deadline));
-            sleep.as_mut().poll(cx).map(|()| Err(failed(late(client))))
-        }
-        ready => ready,
-    });
-    let checked = Tracked::new(clock, bounded).await;
+    let probing = pin!(probe_all(client, deadline));
+    let bounded = before(probing, || client.io.sleep_until_on(clock, deadline));
+    let checked = Tracked::new(clock, bounded).await.unwrap_or_else(|| Err(failed(late(client))));
     check_open(client).and(checked)
 }
 

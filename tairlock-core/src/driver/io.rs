@@ -87,13 +87,18 @@ pub(super) async fn sleep_past(io: &dyn Io, clock: &Clock, at: Timestamp) {
 
 /// Waits for `future` for at most `limit`; `None` if it is not ready by then.
 pub async fn timeout<F: Future>(io: &dyn Io, limit: Duration, future: F) -> Option<F::Output> {
-    let (mut future, mut sleep) = (pin!(future), None);
+    before(pin!(future), || io.sleep(limit)).await
+}
+
+/// Waits for `future`; `None` if the timer ends first. There is no timer if the future is ready at once.
+pub(super) async fn before<F: Future, T: Future<Output = ()> + Unpin>(
+    mut future: Pin<&mut F>,
+    timer: impl Fn() -> T,
+) -> Option<F::Output> {
+    let mut sleep = None;
     poll_fn(|cx| match future.as_mut().poll(cx) {
         Poll::Ready(output) => Poll::Ready(Some(output)),
-        Poll::Pending => {
-            let sleep = sleep.get_or_insert_with(|| io.sleep(limit));
-            sleep.as_mut().poll(cx).map(|()| None)
-        }
+        Poll::Pending => Pin::new(sleep.get_or_insert_with(&timer)).poll(cx).map(|()| None),
     })
     .await
 }

@@ -56,6 +56,11 @@ impl BackendError {
         self.kind == BackendErrorKind::Server && self.is_ambiguous
     }
 
+    /// Returns whether the server lacks the command, or the user may not run it. Time does not cure either.
+    pub(crate) const fn is_denied(&self) -> bool {
+        matches!(self.kind(), BackendErrorKind::Unsupported | BackendErrorKind::Permission)
+    }
+
     /// Returns this error for an operation of which an earlier attempt or step may have been executed.
     pub(crate) fn into_ambiguous(self) -> Self {
         Self { is_ambiguous: true, ..self }

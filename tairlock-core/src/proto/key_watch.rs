@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{RequestId, listener::REFUSED_PAUSE, throttle::Throttle};
-use crate::{BackendError, BackendErrorKind, time::Timestamp};
+use crate::{BackendError, time::Timestamp};
 
 /// The time after which a key is read again. A listener can be lost without a sign.
 const ARMED_FOR: Duration = Duration::from_secs(2);
@@ -65,11 +65,9 @@ impl KeyWatch {
         if self.state != State::Reading(id) {
             return false;
         }
-        self.state = match error.map(BackendError::kind) {
+        self.state = match error {
             None => State::Armed { until: now + ARMED_FOR },
-            Some(BackendErrorKind::Unsupported | BackendErrorKind::Permission) => {
-                State::Failed { until: now + REFUSED_PAUSE }
-            }
+            Some(error) if error.is_denied() => State::Failed { until: now + REFUSED_PAUSE },
             Some(_) => State::Failed { until: now + ERROR_PAUSE },
         };
         true

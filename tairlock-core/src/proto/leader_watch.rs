@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    Channel, Event, RequestId, StateMachine, Step, listener::REFUSED_PAUSE, throttle::Throttle,
+    Channel, Event, RequestId, StateMachine, Step, key_watch::KeyWatch, throttle::Throttle,
 };
 use crate::{
     BackendError, BackendErrorKind, Token, election::LeaderState, proto::callers::KeyObserver,
@@ -16,8 +16,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_INTERVAL: Duration = Duration::from_secs(10);
 /// The shortest time between two reads, whatever the server reports.
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
-/// The pause before the tracking connection is tried again after an error. An invalidation ends it.
-const TRACKING_PAUSE: Duration = Duration::from_secs(1);
 /// The margin after which a server's key has certainly expired, because the server's clock is coarse.
 const EXPIRY_SLACK: Duration = Duration::from_millis(1);
 /// The longest pause after a failed read.
@@ -35,8 +33,8 @@ pub struct LeaderWatch {
     throttle: Throttle,
     /// Whether the key may have changed since the read in flight was sent.
     has_changed: bool,
-    /// The time from which the tracking connection is used.
-    tracks_from: Timestamp,
+    /// After an error, it says when the tracking connection is tried again.
+    tracking: KeyWatch,
     mismatches: u32,
     errors: u32,
     reported: Option<Reported>,
@@ -72,7 +70,7 @@ impl LeaderWatch {
             read_at: Timestamp::default(),
             throttle: Throttle::default(),
             has_changed: false,
-            tracks_from: Timestamp::default(),
+            tracking: KeyWatch::default(),
             mismatches: 0,
             errors: 0,
             reported: None,
@@ -105,11 +103,7 @@ impl LeaderWatch {
 
     fn on_error(&mut self, error: BackendError, channel: Channel, now: Timestamp) {
         if channel == Channel::Tracking && error.kind() != BackendErrorKind::WrongType {
-            let is_refused = matches!(
-                error.kind(),
-                BackendErrorKind::Unsupported | BackendErrorKind::Permission
-            );
-            self.tracks_from = now + if is_refused { REFUSED_PAUSE } else { TRACKING_PAUSE };
+            self.tracking.on_read(RequestId(self.next_id), Some(&error), now);
             self.state = State::ReadAt(now);
             return;
         }
@@ -153,12 +147,15 @@ impl StateMachine for LeaderWatch {
         match self.state {
             State::ReadAt(at) if now < at => Step::Wait(at),
             State::ReadAt(_) => {
-                let is_tracked = now >= self.tracks_from;
+                let is_tracked = !self.tracking.has_failed() || self.tracking.needs_read(now);
                 let channel = if is_tracked { Channel::Tracking } else { Channel::Command };
                 self.throttle.try_take(now);
                 self.next_id += 1;
                 let id = RequestId(self.next_id);
                 (self.state, self.read_at) = (State::InFlight(id, channel), now);
+                if is_tracked {
+                    self.tracking.on_sent(id);
+                }
                 let request =
                     if is_tracked { LeaderState::direct_request } else { LeaderState::request };
                 let op = request(self.observer.key());
@@ -173,7 +170,7 @@ impl StateMachine for LeaderWatch {
             (Event::KeyChanged, State::InFlight(..)) => self.has_changed = true,
             (Event::KeyChanged, State::ReadAt(_)) => {
                 // The listener may have connected, or reports a change.
-                self.tracks_from = self.tracks_from.min(now);
+                self.tracking.on_invalidation(now);
                 self.read_soon(now);
             }
             (Event::Reply(id, reply), State::InFlight(request, channel)) if id == request => {

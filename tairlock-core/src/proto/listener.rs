@@ -120,8 +120,7 @@ impl<L: Clone> ListenerState<L> {
         if generation != self.generation || !matches!(self.state, State::Opening) {
             return;
         }
-        let refused =
-            matches!(error.kind(), BackendErrorKind::Unsupported | BackendErrorKind::Permission);
+        let refused = error.is_denied();
         self.not_before = now + if refused { REFUSED_PAUSE } else { self.pause };
         self.pause = (self.pause * 2).min(MAX_PAUSE);
         self.error = error;

@@ -1,9 +1,3 @@
-local held = redis.pcall('HMGET', KEYS[1], 'fence', 'value')
-if held.err then
-  if not string.find(held.err, 'WRONGTYPE', 1, true) then return held end
-  local kind = redis.call('TYPE', KEYS[1])
-  return {'kind', kind.ok or kind}
-end
 local last = held[1]
 if last and held[2] then
   if not string.match(last, '^%d+$') then return {'kind', 'hash'} end

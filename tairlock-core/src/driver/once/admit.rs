@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     Codec, Error, Expiry, Key,
-    driver::{acquire::acquire, client::ClientCore, tracked::Tracked},
+    driver::{acquire::acquire, client::ClientCore, io::before, tracked::Tracked},
     once::{LocalRecord, LockStatus, Progress, Verdict, verdict},
     options::LockOptions,
     telemetry::once::count_run,
@@ -173,12 +173,9 @@ impl<R: RecordValue> RecordCall<R> {
             *waited += spent;
         }
         let guard = G::new(acquired?);
-        let written = self.wait_for(|local| local.is_written().then_some(()));
-        let timer = async { client.io.sleep_until_on(clock, self.deadline()).await };
-        match Tracked::new(clock, race(written, timer)).await {
-            First::Left(()) => Ok(guard),
-            First::Right(()) => Err(self.busy()),
-        }
+        let written = pin!(self.wait_for(|local| local.is_written().then_some(())));
+        let timer = || client.io.sleep_until_on(clock, self.deadline());
+        Tracked::new(clock, before(written, timer)).await.map(|()| guard).ok_or_else(|| self.busy())
     }
 
     async fn wait_for<T>(&self, find: fn(&LocalRecord) -> Option<T>) -> T {

@@ -470,7 +470,7 @@ impl Acquire {
                     now,
                 );
             }
-            Err(error) if is_enter && (is_refusal(&error) || error.is_slot_moving()) => {
+            Err(error) if is_enter && (error.is_denied() || error.is_slot_moving()) => {
                 self.on_queue_refused(error, sent, now);
             }
             Err(error) => self.on_error(error, sent, now),
@@ -585,14 +585,14 @@ impl Acquire {
     /// Goes on with a plain attempt, because the user has no queue, or because a slot that moves serves no script on several keys.
     fn on_queue_refused(&mut self, error: BackendError, sent: Timestamp, now: Timestamp) {
         // With `confirm`, the refusal may be that of the wait for replicas, which says nothing about other callers.
-        if is_refusal(&error) && self.request.terms.confirm.is_none() {
+        if error.is_denied() && self.request.terms.confirm.is_none() {
             self.ticket.refuse_queues(now + REFUSED_PAUSE);
             self.has_queues = false;
         }
         let may_hold_lock = self.error.is_some() && self.tokens.ambiguous_since().is_some();
         // A script may be refused a command after it has stored the entry. A release would offer the lock to this token, and a
         // plain attempt would take that offer for a whole lease.
-        if is_refusal(&error) {
+        if error.is_denied() {
             self.tokens.record_ambiguous(true, sent);
         }
         match (self.tokens.was_queued(), may_hold_lock) {
@@ -726,11 +726,6 @@ fn polled_late() -> BackendError {
     let text = "the call was polled too late to take its grant: the executor is blocked, or the ttl is too short for its \
                 delays; move blocking work off the executor";
     BackendError::ambiguous(BackendErrorKind::Timeout, text)
-}
-
-/// Returns whether `error` means that the server has no queue for this user.
-fn is_refusal(error: &BackendError) -> bool {
-    matches!(error.kind(), BackendErrorKind::Unsupported | BackendErrorKind::Permission)
 }
 
 impl StateMachine for Acquire {

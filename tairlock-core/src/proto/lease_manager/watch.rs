@@ -169,8 +169,7 @@ impl Watches {
                 watch.reads = watch.reads.saturating_sub(1);
             }
         }
-        let is_refused =
-            matches!(error.kind(), BackendErrorKind::Unsupported | BackendErrorKind::Permission);
+        let is_refused = error.is_denied();
         self.pause = match now.since(self.rests_until) {
             _ if is_refused => MAX_PAUSE,
             quiet if quiet >= MAX_PAUSE => MIN_PAUSE,

@@ -7,7 +7,7 @@ use super::{
     group::Group,
 };
 use crate::{
-    BackendError, BackendErrorKind,
+    BackendError,
     key::slot::claim_key,
     op::{Claim, Op, Response},
     proto::{
@@ -98,9 +98,10 @@ impl Flight {
 }
 
 fn without_slice(reply: &Result<Response, BackendError>) -> ClaimOutcome {
-    match reply.as_ref().map_err(BackendError::kind) {
-        Err(BackendErrorKind::Permission | BackendErrorKind::Unsupported) => ClaimOutcome::Refused,
-        _ => ClaimOutcome::NoSlice,
+    if reply.as_ref().is_err_and(BackendError::is_denied) {
+        ClaimOutcome::Refused
+    } else {
+        ClaimOutcome::NoSlice
     }
 }
 
