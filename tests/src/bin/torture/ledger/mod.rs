@@ -128,7 +128,7 @@ fn play(
     // After a graceful shutdown, no result is waiting to be stored.
     fleet.restart_all();
     Customers::new(count, fleet.addresses(), &log).ask_again(random.next());
-    for payment in books::debits(&primary.url())? {
+    for payment in books::debits(&primary.url()).expect("the server answers") {
         log.append(&Entry::Debited { payment });
     }
     Ok(())
