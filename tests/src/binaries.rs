@@ -24,6 +24,10 @@ pub enum Binary {
     Kvrocks,
     /// twemproxy.
     Twemproxy,
+    /// nginx.
+    Nginx,
+    /// A Python with urllib3 and the Stripe SDK.
+    Python,
 }
 
 /// A [`Binary`] is not there.
@@ -47,6 +51,8 @@ impl Binary {
             Self::TairString => "TAIRLOCK_TAIRSTRING_MODULE",
             Self::Kvrocks => "TAIRLOCK_KVROCKS_SERVER",
             Self::Twemproxy => "TAIRLOCK_TWEMPROXY",
+            Self::Nginx => "TAIRLOCK_NGINX",
+            Self::Python => "TAIRLOCK_PYTHON",
         }
     }
 
@@ -86,6 +92,8 @@ impl Binary {
             Self::TairString => "the TairString module",
             Self::Kvrocks => "Kvrocks",
             Self::Twemproxy => "twemproxy",
+            Self::Nginx => "nginx",
+            Self::Python => "a Python with stripe and urllib3",
         }
     }
 
@@ -98,6 +106,8 @@ impl Binary {
             Self::TairString => "servers/tairstring/libtairstring.so",
             Self::Kvrocks => "servers/kvrocks/kvrocks",
             Self::Twemproxy => "servers/twemproxy/nutcracker",
+            Self::Nginx => "servers/nginx/nginx",
+            Self::Python => "servers/clients/python",
         }
     }
 

@@ -17,7 +17,7 @@ use redis::{ConnectionAddr, IntoConnectionInfo as _, RedisConnectionInfo};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-pub use self::builder::Builder;
+pub use self::builder::{Builder, free_port};
 pub use self::certificates::Certificates;
 use self::journal::{Journal, Start};
 pub use self::twemproxy::Twemproxy;

@@ -204,6 +204,15 @@ pub(super) fn ports() -> impl Iterator<Item = u16> {
         .filter(|&port| reserve(port) && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
 }
 
+/// Returns a port for a program that a test starts, and may restart.
+///
+/// # Panics
+/// Never, because the search has no end.
+#[must_use]
+pub fn free_port() -> u16 {
+    ports().next().expect("an endless search")
+}
+
 /// Keeps other test processes away from `port`, also while its server starts or restarts. The lock is the UDP port of the same
 /// number, which the system frees when the process ends. Only the latest ports are kept, because each takes a descriptor.
 fn reserve(port: u16) -> bool {
