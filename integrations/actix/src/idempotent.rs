@@ -12,7 +12,7 @@ use actix_web::{
     Error, HttpMessage as _, HttpRequest, HttpResponse,
     body::{BodySize, BoxBody, MessageBody},
     dev::{Payload, Service, ServiceRequest, ServiceResponse, Transform},
-    http::header::{AUTHORIZATION, RETRY_AFTER},
+    http::header::{CONTENT_LENGTH, HeaderMap, RETRY_AFTER},
     rt,
 };
 use bytes::{Bytes, BytesMut};
@@ -20,9 +20,7 @@ use http::{HeaderName, HeaderValue, response::Parts};
 use tairlock::__private::watch_handler;
 use tairlock_tower::{
     Idempotency, Rejection, RequestOutcome,
-    idempotency::{
-        Admission, Completion, Execution, Fingerprint, KeyScope, REPLAYED, StoredResponse,
-    },
+    idempotency::{Admission, Completion, Execution, KeyScope, REPLAYED, StoredResponse},
 };
 use tracing::Instrument as _;
 
@@ -163,13 +161,8 @@ impl IdempotencyMiddleware {
         let Some(key) = key else { return Ok(Next::PassOn) };
         let limit = self.idempotency.max_request_body();
         let body = read_request_body(request.take_payload(), limit).await?;
-        let (method, uri) = (request.method().as_str(), request.uri());
-        let fingerprint = if self.scope.is_some() {
-            Fingerprint::new(method, uri.path(), uri.query(), &body)
-        } else {
-            let values = request.headers().get_all(AUTHORIZATION).map(|value| value.as_bytes());
-            Fingerprint::with_authorization(method, uri.path(), uri.query(), &body, values)
-        };
+        let fingerprint =
+            self.idempotency.fingerprint_of(&request_head(request)?, &body, self.scope.is_some());
         match Box::pin(self.idempotency.admit(key, fingerprint)).await? {
             Admission::Replay(response) => Ok(Next::Replay(response)),
             Admission::Execute(execution) => Ok(Next::Execute(execution, body)),
@@ -185,7 +178,7 @@ impl fmt::Debug for IdempotencyMiddleware {
 }
 
 fn error(idempotency: &Idempotency, rejection: Rejection) -> Error {
-    LockRejection::new(rejection, idempotency.handler().clone()).into()
+    LockRejection::new(rejection, idempotency.own_rejections()).into()
 }
 
 /// Responds to a rejected request. An error would pass by the middlewares outside of this one, such as CORS.
@@ -204,7 +197,7 @@ fn refuse(
     request: ServiceRequest,
 ) -> ServiceResponse<BoxBody> {
     request
-        .error_response(LockRejection::new(rejection, idempotency.handler().clone()).not_executed())
+        .error_response(LockRejection::new(rejection, idempotency.own_rejections()).not_executed())
 }
 
 async fn execute<S, B>(
@@ -233,7 +226,8 @@ where
         let body = if outcome == RequestOutcome::Completed {
             read_response_body(body, &idempotency).await
         } else {
-            ResponseBody::Unread(body.boxed())
+            let restated = restate(&idempotency, &mut response, outcome, body.size());
+            ResponseBody::Unread(restated.map_or_else(|| body.boxed(), BoxBody::new))
         };
         Ok::<_, Error>((request, response, head, outcome, body))
     };
@@ -285,12 +279,7 @@ async fn completion_of_error(idempotency: &Idempotency, error: &Error) -> Comple
 fn response_head(response: &HttpResponse<()>) -> Parts {
     let mut head = http::Response::new(()).into_parts().0;
     head.status = http::StatusCode::from_u16(response.status().as_u16()).unwrap_or_default();
-    for (name, value) in response.headers() {
-        let name = HeaderName::from_bytes(name.as_str().as_bytes());
-        if let (Ok(name), Ok(value)) = (name, HeaderValue::from_bytes(value.as_bytes())) {
-            head.headers.append(name, value);
-        }
-    }
+    head.headers = headers(response.headers());
     if let Some(&outcome) = response.extensions().get::<RequestOutcome>() {
         head.extensions.insert(outcome);
     }
@@ -298,6 +287,46 @@ fn response_head(response: &HttpResponse<()>) -> Parts {
         head.extensions.insert(rejection.clone());
     }
     head
+}
+
+/// The head of a request in the types of http 1, in which it is hashed.
+fn request_head(request: &ServiceRequest) -> Result<http::request::Parts, Rejection> {
+    let head = http::Request::builder().method(request.method().as_str());
+    let head = head.uri(request.uri().to_string()).body(());
+    let reason = "the request's address is no URI";
+    let mut head = head.map_err(|_| Rejection::IdempotencyKeyInvalid(reason))?.into_parts().0;
+    head.headers = headers(request.headers());
+    Ok(head)
+}
+
+fn headers(headers: &HeaderMap) -> http::HeaderMap {
+    let mut converted = http::HeaderMap::new();
+    for (name, value) in headers {
+        let name = HeaderName::from_bytes(name.as_str().as_bytes());
+        if let (Ok(name), Ok(value)) = (name, HeaderValue::from_bytes(value.as_bytes())) {
+            converted.append(name, value);
+        }
+    }
+    converted
+}
+
+/// Applies `retry_statuses` to the handler's response. Returns the body that replaces the one of `size`.
+fn restate(
+    idempotency: &Idempotency,
+    response: &mut HttpResponse<()>,
+    outcome: RequestOutcome,
+    size: BodySize,
+) -> Option<Bytes> {
+    let length = if let BodySize::Sized(length) = size { Some(length) } else { None };
+    let mut head = response_head(response);
+    let body = idempotency.restate_rejection(&mut head, outcome, length);
+    *response.status_mut() = actix_status(head.status.as_u16());
+    let headers = response.headers_mut();
+    match head.headers.get(http::header::RETRY_AFTER).map(|after| after.as_bytes().try_into()) {
+        Some(Ok(after)) => _ = headers.insert(RETRY_AFTER, after),
+        _ => _ = headers.remove(RETRY_AFTER),
+    }
+    body.inspect(|_| _ = headers.remove(CONTENT_LENGTH))
 }
 
 fn replay(stored: StoredResponse) -> HttpResponse {

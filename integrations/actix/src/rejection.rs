@@ -3,7 +3,7 @@
 use std::fmt;
 
 use actix_web::{HttpResponse, ResponseError, http::StatusCode};
-use tairlock::Error;
+use tairlock::{Error, IsConflict, Key};
 use tairlock_tower::{Rejection, RejectionHandler, RequestOutcome};
 
 /// A rejection as a response: the error of [`Locked`](crate::Locked), and an error type for handlers.
@@ -78,6 +78,16 @@ impl From<Rejection> for LockRejection {
 impl From<Error> for LockRejection {
     fn from(error: Error) -> Self {
         Self(error.into())
+    }
+}
+
+impl IsConflict for LockRejection {
+    fn is_conflict(&self) -> bool {
+        self.0.is_conflict()
+    }
+
+    fn key(&self) -> Option<&Key> {
+        self.0.key()
     }
 }
 

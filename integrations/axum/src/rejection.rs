@@ -6,7 +6,7 @@ use axum::{
     body::Body,
     response::{IntoResponse, Response},
 };
-use tairlock::Error;
+use tairlock::{Error, IsConflict, Key};
 use tairlock_tower::{Rejection, RejectionHandler};
 
 /// A rejection as a response: the rejection of [`Locked`](crate::Locked), and an error type for handlers.
@@ -61,6 +61,16 @@ impl From<Rejection> for LockRejection {
 impl From<Error> for LockRejection {
     fn from(error: Error) -> Self {
         Self(error.into())
+    }
+}
+
+impl IsConflict for LockRejection {
+    fn is_conflict(&self) -> bool {
+        self.0.is_conflict()
+    }
+
+    fn key(&self) -> Option<&Key> {
+        self.0.key()
     }
 }
 

@@ -193,6 +193,13 @@ impl Problem {
         }
     }
 
+    /// Returns the problem that a response was made from, if its extensions say so.
+    #[cfg(feature = "idempotency")]
+    pub(crate) fn of_response(response: &http::response::Parts) -> Option<Self> {
+        let rejection = response.extensions.get::<Rejection>();
+        rejection.map(Self::from_rejection).or_else(|| response.extensions.get().cloned())
+    }
+
     /// The URI that identifies the kind of problem and links to its description.
     #[must_use]
     pub fn type_uri(&self) -> String {

@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 use http::Response;
-use tairlock::Error;
+use tairlock::{Error, IsConflict, Key};
 
 use crate::{problem::Problem, rejection::Rejection};
 
@@ -104,6 +104,16 @@ impl From<Rejection> for LockRejection {
 impl From<Error> for LockRejection {
     fn from(error: Error) -> Self {
         Rejection::Lock(error).into()
+    }
+}
+
+impl IsConflict for LockRejection {
+    fn is_conflict(&self) -> bool {
+        matches!(&self.rejection, Rejection::Lock(error) if error.is_conflict())
+    }
+
+    fn key(&self) -> Option<&Key> {
+        if let Rejection::Lock(error) = &self.rejection { error.key() } else { None }
     }
 }
 

@@ -11,7 +11,7 @@ mod reply;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 use backend::BackendError;
 use config::ConfigError;
@@ -24,13 +24,10 @@ use crate::{Key, LockKind, lease::state::LossReason, time::rounded};
 ///
 /// [`Error::Busy`] and [`Error::TimedOut`] mean that a server replied and that another holder has the lock. A fault
 /// of a server or of the network is [`Error::Backend`], never busy.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Error {
     /// Another holder has the lock, and the caller does not wait.
-    #[error(
-        "lock {key:?} is already held, by another client or by this one; pass a `wait` to queue for it"
-    )]
     Busy {
         /// The lock's key.
         key: Key,
@@ -38,7 +35,6 @@ pub enum Error {
         kind: LockKind,
     },
     /// Other holders had the lock for as long as the caller waited.
-    #[error("lock {key:?} was not free within {:?}{}", rounded(*waited), TimedOutRemedy(*never_expires))]
     TimedOut {
         /// The lock's key.
         key: Key,
@@ -51,9 +47,6 @@ pub enum Error {
         never_expires: bool,
     },
     /// The key is in use as another kind of lock, or as a semaphore with another number of permits.
-    #[error(
-        "lock {key:?} is in use as {found}, not as {wanted}; use one kind and number of permits everywhere, or another key"
-    )]
     OtherKind {
         /// The lock's key.
         key: Key,
@@ -65,10 +58,6 @@ pub enum Error {
     /// The lock was granted, then released, because too few replicas acknowledged the grant in time.
     ///
     /// Under `once` and the idempotency layer, they may instead have missed the record *begun*. The work was not started.
-    #[error(
-        "lock {key:?} was granted and released: {acked} of {required} replicas acknowledged it in time; repair the \
-         replicas, raise the `timeout` of `confirm`, or require fewer"
-    )]
     NotReplicated {
         /// The lock's key.
         key: Key,
@@ -78,7 +67,6 @@ pub enum Error {
         required: u32,
     },
     /// The lease ended before the work did.
-    #[error("the lease of lock {key:?} was lost: {reason}{}", LossRemedy(*reason))]
     Lost {
         /// The lock's key.
         key: Key,
@@ -86,17 +74,11 @@ pub enum Error {
         reason: LossReason,
     },
     /// The call is inside of a body that holds this lock or updates this value, so waiting for it would be a deadlock.
-    #[error(
-        "{key:?} is already in use by an enclosing call, and waiting for it would be a deadlock; lock or update it \
-         once, around both calls, or pass `reentrant = true` to share the lease of a lock; a writer cannot share a \
-         reader's, and `once` needs a key of its own"
-    )]
     WouldDeadlock {
         /// The key of the lock or value.
         key: Key,
     },
     /// Too few servers of a quorum were reachable, or too few replied.
-    #[error("lock {key:?} has no quorum: {error}; check that the servers are up, and try again")]
     NoQuorum {
         /// The lock's key.
         key: Key,
@@ -104,7 +86,6 @@ pub enum Error {
         error: BackendError,
     },
     /// The value's version is not the expected one; nothing was written.
-    #[error("value {key:?} {}; read it and try again", VersionMismatch(*expected, *found))]
     Conflict {
         /// The value's key.
         key: Key,
@@ -114,12 +95,6 @@ pub enum Error {
         found: Option<u64>,
     },
     /// An update met conflicts until its attempts or its time were used up; nothing was written.
-    #[error(
-        "{} was not updated in {attempts} attempts within {:?}: others changed it each time; try \
-         again later, raise `max_attempts` or `timeout`, or take a lock",
-        ValueName(key.as_ref()),
-        rounded(*elapsed)
-    )]
     Exhausted {
         /// The value's key; `None` if a body under `#[optimistic_retry]` without a key met a conflict that names
         /// none.
@@ -133,9 +108,6 @@ pub enum Error {
     /// acknowledged a write with `confirm`: the primary has it, and a failover may lose it.
     ///
     /// The outcome is ambiguous.
-    #[error(
-        "value {key:?} may or may not have been written: the write was not acknowledged ({error}); a read shows if it was, but a late request can still write it"
-    )]
     MaybeCommitted {
         /// The value's key.
         key: Key,
@@ -144,30 +116,18 @@ pub enum Error {
     },
     /// An earlier run of work under `once` has begun and has not recorded its end, so it may have done the work. The body did
     /// not run. A reconciliation gets this error for a run that was still in progress when it began.
-    #[error(
-        "the outcome of {key:?} is unknown: an earlier run began, and did not record its end; find out what it did, and call \
-         `resolve_run` to store its result or `forget_run` to allow another run, or pass `rerun_unknown` if the work can be repeated"
-    )]
     #[non_exhaustive]
     OutcomeUnknown {
         /// The key of the work.
         key: Key,
     },
     /// The key of work under `once` was used with other arguments, according to its `fingerprint`. The body did not run.
-    #[error(
-        "the work {key:?} was begun with other arguments: the fingerprints differ; repeat the call with the first \
-         arguments, or use a new key for new work"
-    )]
     #[non_exhaustive]
     FingerprintMismatch {
         /// The key of the work.
         key: Key,
     },
     /// The fenced value was written with a newer fence; nothing was written.
-    #[error(
-        "value {key:?} rejects fence {fence}: it was written with {newest}, so the lock has had another holder \
-         since; stop, and do not retry with this lease"
-    )]
     StaleFence {
         /// The value's key.
         key: Key,
@@ -177,15 +137,11 @@ pub enum Error {
         newest: u64,
     },
     /// The key holds no value to update.
-    #[error("value {key:?} does not exist; create it, or update it with a default")]
     NotFound {
         /// The value's key.
         key: Key,
     },
     /// The codec cannot decode the stored value, which is unchanged.
-    #[error(
-        "value {key:?} cannot be read as {codec}: {reason}; use the codec that it was written with"
-    )]
     Decode {
         /// The value's key.
         key: Key,
@@ -195,7 +151,6 @@ pub enum Error {
         reason: String,
     },
     /// The codec cannot encode the value; nothing was written.
-    #[error("value {key:?} cannot be written as {codec}: {reason}; use another codec or type")]
     Encode {
         /// The value's key.
         key: Key,
@@ -205,7 +160,6 @@ pub enum Error {
         reason: String,
     },
     /// A server or the network failed.
-    #[error("{}: {error}{}", OperationContext(*operation, key.as_ref()), ConnectRemedy(*operation, error))]
     Backend {
         /// The key of the lock or value, if the operation concerned one.
         key: Option<Key>,
@@ -215,19 +169,129 @@ pub enum Error {
         error: BackendError,
     },
     /// An option, key or setting is invalid; nothing was sent.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
+    Config(ConfigError),
     /// The program has set no default client.
-    #[error(
-        "no default client: call `tairlock::set_default(client)` once at start-up, and \
-         `tairlock_sync::set_default(client)` for blocking code, or name a client with `using = …`"
-    )]
     NoDefaultClient,
     /// The client was closed or is shutting down, or this process was forked from the one that created the client.
-    #[error(
-        "the client is closed or shutting down; retry on another instance, or close it after its last use"
-    )]
     Closed,
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Busy { key, .. } => write!(
+                f,
+                "lock {key:?} is already held, by another client or by this one; pass a `wait` to queue for it"
+            ),
+            Self::TimedOut { key, waited, never_expires, .. } => write!(
+                f,
+                "lock {key:?} was not free within {:?}{}",
+                rounded(*waited),
+                TimedOutRemedy(*never_expires)
+            ),
+            Self::OtherKind { key, wanted, found } => write!(
+                f,
+                "lock {key:?} is in use as {found}, not as {wanted}; use one kind and number of permits everywhere, or another key"
+            ),
+            Self::NotReplicated { key, acked, required } => write!(
+                f,
+                "lock {key:?} was granted and released: {acked} of {required} replicas acknowledged it in time; repair the \
+                 replicas, raise the `timeout` of `confirm`, or require fewer"
+            ),
+            Self::Lost { key, reason } => {
+                write!(f, "the lease of lock {key:?} was lost: {reason}{}", LossRemedy(*reason))
+            }
+            Self::WouldDeadlock { key } => write!(
+                f,
+                "{key:?} is already in use by an enclosing call, and waiting for it would be a deadlock; lock or update it \
+                 once, around both calls, or pass `reentrant = true` to share the lease of a lock; a writer cannot share a \
+                 reader's, and `once` needs a key of its own"
+            ),
+            Self::NoQuorum { key, error } => write!(
+                f,
+                "lock {key:?} has no quorum: {error}; check that the servers are up, and try again"
+            ),
+            Self::Conflict { key, expected, found } => write!(
+                f,
+                "value {key:?} {}; read it and try again",
+                VersionMismatch(*expected, *found)
+            ),
+            Self::Exhausted { key, attempts, elapsed } => write!(
+                f,
+                "{} was not updated in {attempts} attempts within {:?}: others changed it each time; try \
+                 again later, raise `max_attempts` or `timeout`, or take a lock",
+                ValueName(key.as_ref()),
+                rounded(*elapsed)
+            ),
+            Self::MaybeCommitted { key, error } => write!(
+                f,
+                "value {key:?} may or may not have been written: the write was not acknowledged ({error}); a read shows if it was, but a late request can still write it"
+            ),
+            Self::OutcomeUnknown { key } => write!(
+                f,
+                "the outcome of {key:?} is unknown: an earlier run began, and did not record its end; find out what it did, and call \
+                 `resolve_run` to store its result or `forget_run` to allow another run, or pass `rerun_unknown` if the work can be repeated"
+            ),
+            Self::FingerprintMismatch { key } => write!(
+                f,
+                "the work {key:?} was begun with other arguments: the fingerprints differ; repeat the call with the first \
+                 arguments, or use a new key for new work"
+            ),
+            Self::StaleFence { key, fence, newest } => write!(
+                f,
+                "value {key:?} rejects fence {fence}: it was written with {newest}, so the lock has had another holder \
+                 since; stop, and do not retry with this lease"
+            ),
+            Self::NotFound { key } => {
+                write!(f, "value {key:?} does not exist; create it, or update it with a default")
+            }
+            Self::Decode { key, codec, reason } => write!(
+                f,
+                "value {key:?} cannot be read as {codec}: {reason}; use the codec that it was written with"
+            ),
+            Self::Encode { key, codec, reason } => write!(
+                f,
+                "value {key:?} cannot be written as {codec}: {reason}; use another codec or type"
+            ),
+            Self::Backend { key, operation, error } => write!(
+                f,
+                "{}: {error}{}",
+                OperationContext(*operation, key.as_ref()),
+                ConnectRemedy(*operation, error)
+            ),
+            Self::Config(error) => error.fmt(f),
+            Self::NoDefaultClient => write!(
+                f,
+                "no default client: call `tairlock::set_default(client)` once at start-up, and \
+                 `tairlock_sync::set_default(client)` for blocking code, or name a client with `using = …`"
+            ),
+            Self::Closed => write!(
+                f,
+                "the client is closed or shutting down; retry on another instance, or close it after its last use"
+            ),
+        }
+    }
+}
+
+impl std::error::Error for Error {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Conflict { .. } => Some(&Changed),
+            Self::Config(error) => error.source(),
+            _ => None,
+        }
+    }
+}
+
+/// The source of [`Error::Conflict`]. A wrapper with `#[error(transparent)]` hides the error itself, and shows only its source.
+#[derive(Debug, thiserror::Error)]
+#[error("the value was changed meanwhile")]
+pub(crate) struct Changed;
+
+impl From<ConfigError> for Error {
+    fn from(error: ConfigError) -> Self {
+        Self::Config(error)
+    }
 }
 
 impl Error {

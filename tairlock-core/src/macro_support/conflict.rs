@@ -2,7 +2,7 @@
 
 use std::{error::Error as StdError, iter};
 
-use crate::{Error, Key};
+use crate::{Error, Key, error::Changed};
 
 /// An error that may be a conflict: another client changed the value first, and nothing was written.
 ///
@@ -27,7 +27,7 @@ use crate::{Error, Key};
 /// ```
 ///
 /// An error may wrap another one, for example `anyhow::Error`, `eyre::Report` or `Box<dyn Error + Send + Sync>`. It
-/// is a conflict if it, or one of its sources, is an [`Error`] that is a conflict.
+/// is a conflict if it, or one of its sources, is an [`Error`] that is a conflict, also behind `#[error(transparent)]`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` does not say whether it is a conflict",
     label = "`#[optimistic_retry]` without a `key` tries again on a conflict, and on nothing else",
@@ -56,19 +56,20 @@ impl IsConflict for Error {
 #[diagnostic::do_not_recommend]
 impl<E: AsRef<dyn StdError + Send + Sync>> IsConflict for E {
     fn is_conflict(&self) -> bool {
-        conflict(self.as_ref()).is_some()
+        causes(self.as_ref()).any(<dyn StdError>::is::<Changed>)
     }
 
     fn key(&self) -> Option<&Key> {
-        conflict(self.as_ref())?.key()
+        let mut errors = causes(self.as_ref()).filter_map(<dyn StdError>::downcast_ref::<Error>);
+        errors.find(|error| error.is_conflict())?.key()
     }
 }
 
-/// Returns the conflict in `error` or among its sources.
-fn conflict<'a>(error: &'a (dyn StdError + Send + Sync + 'static)) -> Option<&'a Error> {
-    let first: &'a (dyn StdError + 'static) = error;
-    let mut causes = iter::successors(Some(first), |&error| error.source());
-    causes.find_map(|error| error.downcast_ref::<Error>().filter(|error| error.is_conflict()))
+/// Returns `error` and its sources.
+fn causes<'a>(
+    error: &'a (dyn StdError + 'static),
+) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
+    iter::successors(Some(error), |&error| error.source())
 }
 
 #[cfg(test)]

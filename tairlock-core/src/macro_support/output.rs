@@ -10,7 +10,8 @@ use crate::{Error, telemetry};
     label = "this type cannot carry a `tairlock::Error`",
     note = "return `Result<_, E>` where `E: From<tairlock::Error>` (`Box<dyn Error + Send + Sync>` and \
             `anyhow::Error` are such), or say what to return instead with `or_else = |error| value`",
-    note = "in a web handler, return `Result<_, LockRejection>`, with the type of `tairlock_axum` or `tairlock_actix`"
+    note = "in a web handler, return `Result<_, LockRejection>`, with the type of `tairlock_axum` or `tairlock_actix`; for \
+            the framework's own `Result`, add `or_else = |error| Err(LockRejection::from(error).into())`"
 )]
 pub trait FromLockError: Sized {
     /// Returns the result of a call whose lock was not acquired. The body did not run.

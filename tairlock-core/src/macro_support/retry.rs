@@ -15,7 +15,8 @@ use crate::{
     label = "this type cannot carry a `tairlock::Error`",
     note = "return `Result<_, E>` where `E: From<tairlock::Error>` (`Box<dyn Error + Send + Sync>` and \
             `anyhow::Error` are such), or say what to return instead with `or_else = |error| value`",
-    note = "in a web handler, return `Result<_, LockRejection>`, with the type of `tairlock_axum` or `tairlock_actix`"
+    note = "in a web handler, return `Result<_, LockRejection>`, with the type of `tairlock_axum` or `tairlock_actix`; for \
+            the framework's own `Result`, add `or_else = |error| Err(LockRejection::from(error).into())`"
 )]
 pub trait FromUpdateError: Sized + IsFailure {
     /// Returns the result for a failed update.
@@ -162,6 +163,9 @@ impl<T, O: FnOnce(Error) -> T> RetryPolicy<T, O> {
 /// Returns the copy of `argument` for one attempt.
 ///
 /// The bound is `Clone` itself, so that the compiler suggests `#[derive(Clone)]` or `T: Clone`.
-pub fn clone_for_each_attempt<T: Clone>(argument: &T) -> T {
+pub fn clone_for_each_attempt<T>(argument: &T) -> T
+where
+    T: Clone, // for actix's `Json` or `Path`, annotate a function that takes its `into_inner()`
+{
     argument.clone()
 }

@@ -30,7 +30,11 @@ impl ToTokens for Model {
             }
             // All locks move with the body, which must not go on without one of them.
             let body = TokenStream::from_iter([on_cancel::mark_begun(), body]);
-            let future = on_cancel::wrap(krate, wrap(self, &names, &label, output, call, body));
+            let future = on_cancel::wrap(
+                krate,
+                &self.function.sig,
+                wrap(self, &names, &label, output, call, body),
+            );
             quote_spanned!(Span::mixed_site()=> #future.await)
         };
         let body = match &self.fn_kind {

@@ -269,7 +269,9 @@ fn find_locks(
                     "one attempt of an update cannot finish without its caller: move \
                      `#[distributed_lock]` above `#[optimistic_retry]`",
                 );
-            } else if let Err(error) = on_cancel::check(sig, is_async, option.name.span()) {
+            } else if let Err(error) =
+                on_cancel::check(sig, is_async, &option.value, option.name.span())
+            {
                 errors.add(error);
             }
         }

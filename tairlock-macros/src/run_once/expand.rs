@@ -26,7 +26,11 @@ impl ToTokens for Model {
             let mut call =
                 self.call(output, &quote_spanned!(span=> async move { #mark #hint #body }));
             if finishes {
-                call = on_cancel::wrap(&self.krate, quote_spanned!(span=> #call.await));
+                call = on_cancel::wrap(
+                    &self.krate,
+                    &self.function.sig,
+                    quote_spanned!(span=> #call.await),
+                );
             }
             quote_spanned!(span=> #call.await)
         };

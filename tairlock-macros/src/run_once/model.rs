@@ -64,7 +64,9 @@ impl Model {
         let (runtime, keyword) = RuntimeCrate::of(&function.sig, &body_kind);
         let is_async = !matches!(runtime, RuntimeCrate::Blocking);
         if let Some(option) = options.on_cancel.as_ref().filter(|it| it.value.finish || !is_async) {
-            if let Err(error) = on_cancel::check(&function.sig, is_async, option.name.span()) {
+            if let Err(error) =
+                on_cancel::check(&function.sig, is_async, &option.value, option.name.span())
+            {
                 errors.add(error);
             } else if !group.is_outermost {
                 errors.at(option.name.span(), "the body would go on without the lock above: move `on_cancel` to the uppermost attribute");

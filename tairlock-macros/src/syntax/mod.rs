@@ -14,6 +14,7 @@ pub(crate) mod literal;
 pub(crate) mod on_cancel;
 pub(crate) mod option_table;
 pub(crate) mod option_values;
+mod receiver;
 mod runtime_entry;
 mod time_grammar;
 pub(crate) mod validate;

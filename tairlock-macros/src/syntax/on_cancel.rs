@@ -2,22 +2,30 @@
 
 use proc_macro2::{Ident, Span, TokenStream};
 use quote::quote_spanned;
-use syn::{Error, FnArg, Lifetime, ReceiverKind, Result, Signature, Type, parse::ParseStream};
+use syn::{
+    Error, FnArg, Lifetime, ReceiverKind, Result, Signature, Type, parse::ParseStream,
+    token::SelfValue,
+};
 
-use super::option_table::OptionValue;
+use super::{option_table::OptionValue, receiver::rename_self};
 
 /// `on_cancel`: what happens to a running body when its caller drops the call.
 pub(crate) struct OnCancel {
     pub(crate) finish: bool,
+    /// Whether the body runs on a clone of `self`.
+    clones: bool,
 }
 
 impl OptionValue for OnCancel {
     fn parse(input: ParseStream<'_>) -> Result<Self> {
         let message = "`on_cancel` is `drop` (the body is dropped with its caller) or `finish` (a body that \
-                       has started runs to its end in a task of its own)";
+                       has started runs to its end in a task of its own); a method with `&self` takes `finish_on_clone`";
         let span = input.span();
         match input.parse::<Ident>() {
-            Ok(word) if word == "drop" || word == "finish" => Ok(Self { finish: word == "finish" }),
+            Ok(word) if word == "drop" || word == "finish" => {
+                Ok(Self { finish: word == "finish", clones: false })
+            }
+            Ok(word) if word == "finish_on_clone" => Ok(Self { finish: true, clones: true }),
             _ => Err(Error::new(span, message)),
         }
     }
@@ -26,13 +34,21 @@ impl OptionValue for OnCancel {
 /// Checks that the function can have `on_cancel = finish`, which is written at `option`.
 ///
 /// rustc finds the borrows that the syntax does not show, and values that are not `Send`.
-pub(crate) fn check(sig: &Signature, is_async: bool, option: Span) -> Result<()> {
+pub(crate) fn check(sig: &Signature, is_async: bool, value: &OnCancel, option: Span) -> Result<()> {
     if !is_async {
         let message = "a blocking body always runs to its end: remove `on_cancel`, or make this an `async fn`";
         return Err(Error::new(option, message));
     }
-    for argument in &sig.inputs {
+    if value.clones && shared_receiver(sig).is_none() {
+        let message = "`finish_on_clone` is for a method with `&self`: write `on_cancel = finish`";
+        return Err(Error::new(option, message));
+    }
+    for argument in sig.inputs.iter().skip(usize::from(value.clones)) {
         let (is_borrowed, remedy) = match argument {
+            FnArg::Receiver(_) if shared_receiver(sig).is_some() => (
+                true,
+                "write `on_cancel = finish_on_clone` to run it on a clone of `self`, or take `self: Arc<Self>`",
+            ),
             FnArg::Receiver(receiver) => {
                 let is_borrowed = matches!(&receiver.kind, ReceiverKind::Reference(_, lifetime, _) if can_end(lifetime.as_ref()));
                 (is_borrowed, "take `self: Arc<Self>` or `self`")
@@ -53,6 +69,20 @@ pub(crate) fn check(sig: &Signature, is_async: bool, option: Span) -> Result<()>
     Ok(())
 }
 
+/// Returns the `self` of a method that takes `&self`, for a time that may end.
+fn shared_receiver(sig: &Signature) -> Option<SelfValue> {
+    let receiver = sig.receiver()?;
+    let (lifetime, mutability) = match &receiver.kind {
+        ReceiverKind::Reference(_, lifetime, mutability) => (lifetime, mutability),
+        ReceiverKind::Typed(_, ty) => match &**ty {
+            Type::Reference(ty) => (&ty.lifetime, &ty.mutability),
+            _ => return None,
+        },
+        _ => return None,
+    };
+    (mutability.is_none() && can_end(lifetime.as_ref())).then_some(receiver.self_token)
+}
+
 fn can_end(lifetime: Option<&Lifetime>) -> bool {
     lifetime.is_none_or(|lifetime| lifetime.ident != "static")
 }
@@ -63,8 +93,27 @@ pub(crate) fn mark_begun() -> TokenStream {
 }
 
 /// Returns a future of the statements in `call`, which runs to its end once it has passed [`mark_begun`].
-pub(crate) fn wrap(krate: &TokenStream, call: TokenStream) -> TokenStream {
-    quote_spanned! {Span::mixed_site()=>
-        #krate::__private::finish_on_cancel(move |begun| async move { #call })
+///
+/// [`check`] has accepted `&self` only with `finish_on_clone`.
+pub(crate) fn wrap(krate: &TokenStream, sig: &Signature, call: TokenStream) -> TokenStream {
+    let span = Span::mixed_site();
+    let Some(receiver) = shared_receiver(sig) else {
+        return quote_spanned! {span=>
+            #krate::__private::finish_on_cancel(move |begun| async move { #call })
+        };
+    };
+    let this = Ident::new("self_clone", span);
+    let call = rename_self(call, &this);
+    let at = receiver.span.resolved_at(span);
+    let clone = quote_spanned!(at=> #krate::__private::clone_of_self(#receiver));
+    quote_spanned! {span=>
+        #krate::__private::finish_on_cancel({
+            let clone = #clone;
+            move |begun| async move {
+                #[allow(unused_variables)]
+                let #this = &clone;
+                #call
+            }
+        })
     }
 }

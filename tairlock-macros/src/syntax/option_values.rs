@@ -25,6 +25,9 @@ impl Time {
             }
             Self::Expr(expr) => {
                 let at = expr.span().resolved_at(Span::mixed_site());
+                if names_other_unit(expr) {
+                    return quote_spanned!(at=> #private::exact_time(#expr));
+                }
                 quote_spanned!(at=> #private::time(#expr))
             }
         }
@@ -37,6 +40,20 @@ impl Time {
             Self::Expr(expr) => expr.to_token_stream(),
         }
     }
+}
+
+/// Whether `expr` is a constant, a variable or a field whose name ends in a unit other than seconds.
+fn names_other_unit(expr: &Expr) -> bool {
+    const UNITS: &str = "ns nanos us micros ms msec millis milliseconds mins minutes hours days";
+    let name = match expr {
+        Expr::Group(group) => return names_other_unit(&group.expr),
+        Expr::Path(path) => path.path.segments.last().map(|last| last.ident.to_string()),
+        Expr::Field(field) => Some(field.member.to_token_stream().to_string()),
+        Expr::MethodCall(call) => Some(call.method.to_string()),
+        _ => None,
+    };
+    let name = name.unwrap_or_default().to_lowercase();
+    UNITS.split(' ').any(|unit| name.rsplit('_').next() == Some(unit))
 }
 
 /// `name`: a setter.

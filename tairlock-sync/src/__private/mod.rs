@@ -21,7 +21,7 @@ pub use tairlock_core::{
         failure::{or_else, outcome, skip, skip_or_else},
         key::{constant_key, constant_keys, key},
         returned::Returned,
-        time::time,
+        time::{exact_time, time},
     },
 };
 

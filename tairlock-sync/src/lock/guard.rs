@@ -29,7 +29,7 @@ use crate::{
 /// # Ok(()) }
 /// ```
 #[derive(Debug)]
-#[must_use = "a guard that is dropped at once holds nothing"]
+#[must_use = "a guard that is dropped at once holds nothing: write `let _guard = …`, because `let _ = …` drops at once too"]
 pub struct LockGuard(pub(crate) Guard);
 
 impl LockGuard {

@@ -39,6 +39,11 @@ where
     FinishOnCancel { call: Some(call), begun, enclosing_lock, spawner: Spawner::current() }
 }
 
+/// Returns the value on which a body under `on_cancel = finish_on_clone` runs.
+pub fn clone_of_self<T: Clone>(receiver: &T) -> T {
+    receiver.clone()
+}
+
 /// The future of [`finish_on_cancel`].
 #[must_use = "futures do nothing unless polled"]
 pub struct FinishOnCancel<T: 'static> {

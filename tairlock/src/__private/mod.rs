@@ -26,14 +26,14 @@ pub use tairlock_core::{
     macro_support::{
         failure::{or_else, outcome, skip, skip_or_else},
         key::{constant_key, constant_keys, key},
-        time::time,
+        time::{exact_time, time},
     },
 };
 
 use tairlock_core::macro_support::key::AttributeKey;
 
 pub use self::{
-    finish::{Begun, finish_on_cancel},
+    finish::{Begun, clone_of_self, finish_on_cancel},
     handler::{handler_lock, watch_handler},
     hold::{call, hold, hold_deferred},
     once::*,

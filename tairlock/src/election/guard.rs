@@ -11,7 +11,7 @@ use crate::{Error, LockGuard, ReleaseOutcome, driver::report};
 ///
 /// The guard dereferences to its [`Term`], a view that can be cloned and moved elsewhere.
 #[derive(Debug)]
-#[must_use = "a guard that is dropped at once leads nothing"]
+#[must_use = "a guard that is dropped at once leads nothing: write `let _guard = …`, because `let _ = …` drops at once too"]
 pub struct TermGuard {
     guard: LockGuard,
     term: Term,

@@ -17,7 +17,7 @@ use crate::{
 /// If the process ends at once, the key expires with its TTL. [`Client::close`](crate::Client::close) waits for the
 /// releases. If [`min_hold`](crate::Lock::min_hold) is not over, the key stays for the rest of it.
 #[derive(Debug)]
-#[must_use = "a guard that is dropped at once holds nothing"]
+#[must_use = "a guard that is dropped at once holds nothing: write `let _guard = …`, because `let _ = …` drops at once too"]
 pub struct LockGuard(pub(crate) Guard);
 
 impl LockGuard {

@@ -91,7 +91,7 @@ impl LockAll {
 
 /// Holds several locks while it lives; dropping it releases them.
 #[derive(Debug)]
-#[must_use = "guards that are dropped at once hold nothing"]
+#[must_use = "guards that are dropped at once hold nothing: write `let _guard = …`, because `let _ = …` drops at once too"]
 pub struct LockGuards {
     guards: Vec<LockGuard>,
     leases: Leases,

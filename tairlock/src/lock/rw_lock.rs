@@ -121,7 +121,7 @@ impl RwLock {
 
 /// Holds a [`RwLock`] for writing while it lives. It has all methods of [`LockGuard`].
 #[derive(Debug)]
-#[must_use = "a guard that is dropped at once holds nothing"]
+#[must_use = "a guard that is dropped at once holds nothing: write `let _guard = …`, because `let _ = …` drops at once too"]
 pub struct WriteGuard {
     guard: LockGuard,
 }

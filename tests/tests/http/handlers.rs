@@ -116,6 +116,22 @@ async fn check_work_beyond_handler(addr: SocketAddr, probe: &Probe) {
     assert!(free.release().await.expect("in memory").was_held());
 }
 
+/// Asserts that an idempotent request is rejected while `key` is held, and is served when it is sent again.
+async fn check_busy_then_served(
+    addr: SocketAddr,
+    locks: &Client,
+    key: &str,
+    path: &str,
+    expected: &str,
+) {
+    let send = async || with_timeout(post(addr, path, &[("idempotency-key", path)], "")).await;
+    let guard = locks.lock(key).acquire().await.expect("it is free");
+    let rejected = send().await;
+    assert_eq!((rejected.kind_or_body(), rejected.header("retry-after")), ("busy", Some("1")));
+    assert!(guard.release().await.expect("in memory").was_held());
+    assert_eq!(send().await.body, expected);
+}
+
 /// Asserts that each account has its own keys. The account is the header `x-account`.
 async fn check_payments(addr: SocketAddr) {
     for (account, replayed) in [("ada", None), ("bob", None), ("ada", Some("true"))] {

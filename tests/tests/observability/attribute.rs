@@ -241,3 +241,27 @@ async fn body_that_close_interrupts_counts_as_a_loss() {
     let losses = |name| count("tairlock_losses_total", name, &[("reason", "closed")]);
     assert_eq!((losses("interrupted_by_close"), losses("bare_at_close")), (1.0, 0.0));
 }
+
+#[tracing::instrument(err, fields(name = "order"))]
+#[distributed_lock(key = "above", using = locks(), wait = 0)]
+async fn instrument_above() -> Answer {
+    Ok(())
+}
+
+#[distributed_lock(key = "below", using = locks(), wait = 0)]
+#[tracing::instrument(err, fields(name = "order"))]
+async fn instrument_below() -> Answer {
+    Ok(())
+}
+
+#[tokio::test]
+async fn only_instrument_below_the_lock_records_its_wait_and_its_error() {
+    let _guards = locks().lock_all(["above", "below"]).acquire().await.expect("they are free");
+    assert!(instrument_above().await.is_err() && instrument_below().await.is_err());
+    let store = recorder::store();
+    assert!(store.of("instrument_above", "order").is_empty());
+    let [(below, _)] = store.of("instrument_below", "order")[..] else { panic!("one span") };
+    let mut events = store.events.iter();
+    assert!(events.any(|it| it.span == Some(below) && it.level == tracing::Level::ERROR));
+    assert_eq!(store.of("tairlock.wait", "instrument_below")[0].1.parent, Some(below));
+}

@@ -10,6 +10,8 @@ mod login;
 mod misuse;
 mod once;
 mod recorder;
+#[cfg(feature = "http")]
+mod redirect;
 mod scrape;
 mod updates;
 

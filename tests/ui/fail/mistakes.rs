@@ -36,7 +36,7 @@ mod ttl_string_noquote {
 
 mod ttl_ms_const {
     use super::*;
-    const TTL: u64 = 5;
+    const TTL: i64 = 5;
     #[distributed_lock(key = "order:{id}", ttl = TTL)]
     async fn f(id: u8) -> R<()> { Ok(()) }
 }

@@ -36,4 +36,21 @@ async fn shares() -> Result<(), Error> {
     Ok(())
 }
 
+#[distributed_lock(key = "a", on_cancel = finish_on_clone)]
+async fn no_method() -> Result<(), Error> {
+    Ok(())
+}
+
+impl Shop {
+    #[distributed_lock(key = "a", on_cancel = finish_on_clone)]
+    async fn not_clone(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    #[distributed_lock(key = "a", on_cancel = finish)]
+    async fn exclusive(&mut self) -> Result<(), Error> {
+        Ok(())
+    }
+}
+
 fn main() {}

@@ -2,9 +2,9 @@
 
 use tairlock::{Error, distributed_lock};
 
-#[distributed_lock(key = "a", ttl = seconds)]
-async fn ttl(seconds: u64) -> Result<u64, Error> {
-    Ok(seconds)
+#[distributed_lock(key = "a", ttl = ttl_ms)]
+async fn ttl(ttl_ms: u64) -> Result<u64, Error> {
+    Ok(ttl_ms)
 }
 
 #[distributed_lock(key = "a", wait = f64::NAN)]

@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, Method, header::RETRY_AFTER, response::Parts};
+use http::{HeaderMap, HeaderName, Method, header::RETRY_AFTER, request, response::Parts};
 use tairlock::{Client, ConfigError, Expiry, Ttl};
 
 use super::{in_flight::InFlight, outcome::RequestOutcome, record::StoredResponse};
@@ -48,8 +48,12 @@ pub struct Idempotency {
     pub(super) in_flight: InFlight,
 }
 
+type FingerprintFn = dyn Fn(&request::Parts, &[u8]) -> Option<Vec<u8>> + Send + Sync;
+
 #[derive(Clone)]
 pub(super) struct IdempotencyConfig {
+    pub(super) key_header: HeaderName,
+    pub(super) fingerprint: Option<Arc<FingerprintFn>>,
     pub(super) methods: Vec<String>,
     pub(super) required: bool,
     pub(super) ttl: Duration,
@@ -60,6 +64,9 @@ pub(super) struct IdempotencyConfig {
     stream_wait: Duration,
     outcome: Arc<dyn Fn(&Parts) -> RequestOutcome + Send + Sync>,
     headers: Vec<HeaderName>,
+    added_headers: Vec<HeaderName>,
+    pub(super) has_retry_statuses: bool,
+    replays_server_errors: bool,
     pub(super) on_incomplete: OnIncomplete,
     on_lost: Option<OnLost>,
     handler: RejectionHandler,
@@ -69,6 +76,8 @@ impl Idempotency {
     /// Creates a configuration with every option at its default.
     pub fn new(client: Client) -> Self {
         let config = IdempotencyConfig {
+            key_header: HeaderName::from_static(HEADER),
+            fingerprint: None,
             methods: ["POST", "PATCH"].map(str::to_owned).into(),
             required: false,
             ttl: Duration::from_secs(10),
@@ -79,6 +88,9 @@ impl Idempotency {
             stream_wait: Duration::from_secs(1),
             outcome: Arc::new(RequestOutcome::from_response),
             headers: HEADERS.map(HeaderName::from_static).into(),
+            added_headers: Vec::new(),
+            has_retry_statuses: false,
+            replays_server_errors: false,
             on_incomplete: OnIncomplete::default(),
             on_lost: None,
             handler: RejectionHandler::default(),
@@ -102,6 +114,40 @@ impl Idempotency {
             checked.push(method);
         }
         self.set(|config| config.methods = checked)
+    }
+
+    /// Sets the name of the header that has the key, as in `"x-idempotency-key"`. Defaults to `idempotency-key`.
+    ///
+    /// No other header is then read. The records do not depend on the name.
+    ///
+    /// # Panics
+    /// If it is not a header name.
+    #[track_caller]
+    pub fn key_header(self, name: &str) -> Self {
+        let name = header_name(name);
+        self.set(|config| config.key_header = name)
+    }
+
+    /// Sets what is compared in place of a request's body, to tell a repetition from another request with its key.
+    ///
+    /// The method, the path and the query are always compared. If the function returns `None`, the body is compared byte
+    /// for byte, apart from a multipart boundary. So it is if the record was written without the function.
+    /// **A request that differs only in what you leave out gets the response of the first one**, and is not executed.
+    ///
+    /// ```
+    /// // JSON whose fields may come in any order.
+    /// let idempotency = tairlock_tower::Idempotency::new(tairlock::Client::in_memory()).fingerprint(|_, body| {
+    ///     let fields: std::collections::BTreeMap<String, serde_json::Value> = serde_json::from_slice(body).ok()?;
+    ///     serde_json::to_vec(&fields).ok()
+    /// });
+    /// ```
+    ///
+    /// In actix, the request has no extensions.
+    pub fn fingerprint(
+        self,
+        content: impl Fn(&request::Parts, &[u8]) -> Option<Vec<u8>> + Send + Sync + 'static,
+    ) -> Self {
+        self.set(|config| config.fingerprint = Some(Arc::new(content)))
     }
 
     /// Sets whether a request without the header is rejected with 400. Defaults to `false`.
@@ -193,13 +239,38 @@ impl Idempotency {
     pub fn headers<H: AsRef<str>>(self, names: impl IntoIterator<Item = H>) -> Self {
         let mut checked = Vec::new();
         for name in names {
-            let name = name.as_ref();
-            match HeaderName::from_bytes(name.as_bytes()) {
-                Ok(name) => checked.push(name),
-                Err(_) => panic!("`{name}` is not a header name"),
-            }
+            checked.push(header_name(name.as_ref()));
         }
         self.set(|config| config.headers = checked)
+    }
+
+    /// Stores this response header too, beside the [`headers`](Self::headers).
+    ///
+    /// # Panics
+    /// If it is not a header name.
+    #[track_caller]
+    pub fn store_header(self, name: &str) -> Self {
+        let name = header_name(name);
+        self.set(|config| config.added_headers.push(name))
+    }
+
+    /// Sets whether the status of a rejection tells common HTTP clients if they should retry. Defaults to `false`.
+    ///
+    /// A rejection after which a retry is safe and can succeed, such as `busy` or `in-flight`, becomes 503 with
+    /// `Retry-After`. One that a retry cannot change, such as `unfinished`, becomes 422. The problem's `type` stays.
+    ///
+    /// This covers the layer's own rejections, and a `LockRejection` in the response to a request with a key. It leaves
+    /// alone the handler's own responses, and a status that your [`rejection_handler`](Self::rejection_handler) has changed.
+    pub fn retry_statuses(self, is_on: bool) -> Self {
+        self.set(|config| config.has_retry_statuses = is_on)
+    }
+
+    /// Sets whether the handler's own 5xx is stored and replayed, like a success. Defaults to `false`.
+    ///
+    /// The request then counts as completed: it is never executed again, and no operator finds it among the unfinished
+    /// ones. A `LockRejection`, a 5xx with `Retry-After`, and a response that states its [`RequestOutcome`] keep their meaning.
+    pub fn replay_server_errors(self, is_on: bool) -> Self {
+        self.set(|config| config.replays_server_errors = is_on)
     }
 
     /// Sets the policy for a request that began and did not complete.
@@ -261,7 +332,15 @@ impl Idempotency {
     #[doc(hidden)]
     #[must_use]
     pub fn outcome_of(&self, response: &Parts) -> RequestOutcome {
-        (self.config.outcome)(response)
+        match (self.config.outcome)(response) {
+            RequestOutcome::Unknown
+                if self.config.replays_server_errors
+                    && RequestOutcome::is_own_server_error(response) =>
+            {
+                RequestOutcome::Completed
+            }
+            outcome => outcome,
+        }
     }
 
     /// Returns the outcome of an execution, and removes a `Retry-After` that would only lead to 409 `unfinished`.
@@ -299,9 +378,21 @@ impl Idempotency {
         body: Bytes,
         trailers: Option<&HeaderMap>,
     ) -> StoredResponse {
-        let mut stored = StoredResponse::new(response.status.as_u16(), body);
+        let status = response.status.as_u16();
+        // It cannot count as "not executed": a handler that redirects after its payment would pay again.
+        if matches!(status, 307 | 308) && response.extensions.get::<RequestOutcome>().is_none() {
+            tracing::warn!(
+                target: "tairlock", status,
+                "a redirect was stored as the response of an idempotent request: a client that follows it with the same key is not served; \
+                 redirect outside of the idempotency layer, or put a `RequestOutcome` into the response's extensions"
+            );
+        }
+        let mut stored = StoredResponse::new(status, body);
         for (name, value) in &response.headers {
-            if self.config.headers.contains(name) || name.as_str().starts_with("grpc-") {
+            if self.config.headers.contains(name)
+                || self.config.added_headers.contains(name)
+                || name.as_str().starts_with("grpc-")
+            {
                 stored.push(name.as_str(), value.as_bytes());
             }
         }
@@ -334,6 +425,12 @@ fn checked<T>(option: &str, value: Result<T, ConfigError>) {
     if let Err(error) = value {
         panic!("the option `{option}` is invalid: {error}");
     }
+}
+
+#[track_caller]
+fn header_name(name: &str) -> HeaderName {
+    let Ok(name) = name.parse() else { panic!("`{name}` is not a header name") };
+    name
 }
 
 const HEADERS: [&str; 14] = [
@@ -369,12 +466,14 @@ mod tests {
     #[test]
     fn invalid_option_panics_when_it_is_set() {
         type Set = fn(Idempotency) -> Idempotency;
-        let cases: [(Set, &str); 5] = [
+        let cases: [(Set, &str); 7] = [
             (|i| i.expire_after(Duration::ZERO), "the option `expire_after` is invalid: "),
             (|i| i.ttl(Duration::from_millis(1)), "the option `ttl` is invalid: "),
             (|i| i.ttl(Duration::from_secs(30 * 86_400)), "the option `ttl` is invalid: "),
             (|i| i.methods(["GET IT"]), "`GET IT` is no HTTP method"),
             (|i| i.headers(["x y"]), "`x y` is not a header name"),
+            (|i| i.store_header("x y"), "`x y` is not a header name"),
+            (|i| i.key_header(""), "`` is not a header name"),
         ];
         for (set, message) in cases {
             let idempotency = Idempotency::new(Client::in_memory());

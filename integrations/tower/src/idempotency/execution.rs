@@ -87,6 +87,7 @@ impl Idempotency {
         let execution_id = hex(&hash[..8]);
         let begun = Record {
             authorization: fingerprint.authorization_digest(&execution_id),
+            content: fingerprint.stored_content(&execution_id),
             fingerprint: fingerprint.request,
             execution_id,
             state: RecordState::Begun,
@@ -162,20 +163,11 @@ impl RecordLookup<'_> {
 
     /// Returns the recorded response; `None` if there is none yet.
     fn stored_response(&self, record: &Record) -> Result<Option<StoredResponse>, Rejection> {
-        let key = || self.key.to_owned();
-        if record.fingerprint != self.fingerprint.request {
-            return Err(Rejection::IdempotencyKeyReused { key: key() });
-        }
-        if let Some(first) = &record.authorization
-            && let Some(own) = self.fingerprint.authorization_digest(&record.execution_id)
-            && *first != own
-        {
-            return Err(Rejection::OtherAuthorization { key: key() });
-        }
+        self.fingerprint.check_repeats(record, self.key)?;
         match &record.state {
             RecordState::Begun => Ok(None),
             RecordState::Done(response) => Ok(Some(response.clone())),
-            RecordState::TooLarge => Err(Rejection::ResponseNotStored { key: key() }),
+            RecordState::TooLarge => Err(Rejection::ResponseNotStored { key: self.key.to_owned() }),
         }
     }
 }

@@ -2,11 +2,16 @@
 
 use std::fmt::{self, Write as _};
 
+use http::{header::CONTENT_TYPE, request::Parts};
 use sfv::{BareItem, Item, Parser};
 use sha2::{Digest, Sha256};
 use tairlock::KeyBuilder;
 
-use super::config::{HEADER, Idempotency};
+use super::{
+    config::Idempotency,
+    multipart::without_boundary,
+    record::{Content, Record},
+};
 use crate::{key::RequestHead, rejection::Rejection};
 
 /// A hash of a request's method, path, query and body, and optionally of its `Authorization`.
@@ -15,6 +20,8 @@ pub struct Fingerprint {
     pub(super) request: String,
     /// A hash of the `Authorization` and the request together. It stays in this process.
     authorization: Option<[u8; 32]>,
+    /// The name of another form of the body, and the fingerprint of the request with that in the body's place.
+    content: Option<(&'static str, Box<Self>)>,
 }
 
 impl Fingerprint {
@@ -22,7 +29,7 @@ impl Fingerprint {
     #[must_use]
     pub fn new(method: &str, path: &str, query: Option<&str>, body: &[u8]) -> Self {
         let request = hash_request(Sha256::new(), method, path, query, body);
-        Self { request: hex(&request), authorization: None }
+        Self { request: hex(&request), authorization: None, content: None }
     }
 
     /// Hashes a request with the values of its `Authorization` header, for a service that has chosen no scope.
@@ -54,6 +61,39 @@ impl Fingerprint {
     pub(super) fn authorization_digest(&self, execution_id: &str) -> Option<String> {
         let hash = Sha256::new_with_prefix(self.authorization?).chain_update(execution_id);
         Some(hex(&hash.finalize()[..16]))
+    }
+
+    /// Returns what the record of this execution stores about the other form of the body.
+    pub(super) fn stored_content(&self, execution_id: &str) -> Option<Content> {
+        let (form, content) = self.content.as_ref()?;
+        Some(Content {
+            form: (*form).to_owned(),
+            fingerprint: content.request.clone(),
+            authorization: content.authorization_digest(execution_id),
+        })
+    }
+
+    /// Checks that this request repeats the one of `record`, which is stored under `key`.
+    ///
+    /// The bytes decide unless both have the same other form. So instances of different releases, or with different
+    /// options, agree on identical requests.
+    pub(super) fn check_repeats(&self, record: &Record, key: &str) -> Result<(), Rejection> {
+        let (own, request, authorization) = match (&self.content, &record.content) {
+            (Some((form, own)), Some(first)) if *form == first.form => {
+                (&**own, &first.fingerprint, &first.authorization)
+            }
+            _ => (self, &record.fingerprint, &record.authorization),
+        };
+        if *request != own.request {
+            return Err(Rejection::IdempotencyKeyReused { key: key.to_owned() });
+        }
+        if let Some(first) = authorization
+            && let Some(own) = own.authorization_digest(&record.execution_id)
+            && *first != own
+        {
+            return Err(Rejection::OtherAuthorization { key: key.to_owned() });
+        }
+        Ok(())
     }
 }
 
@@ -115,6 +155,27 @@ impl From<Option<String>> for KeyScope {
 pub struct ExecutionMark(pub(super) String);
 
 impl Idempotency {
+    /// Hashes a request. Its `Authorization` counts unless the service has chosen a scope.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn fingerprint_of(&self, request: &Parts, body: &[u8], has_scope: bool) -> Fingerprint {
+        let (method, path, query) = (request.method(), request.path(), request.query());
+        let hash = |body: &[u8]| {
+            if has_scope {
+                return Fingerprint::new(method, path, query, body);
+            }
+            let authorization = request.header_values("authorization");
+            Fingerprint::with_authorization(method, path, query, body, authorization)
+        };
+        let own = self.config.fingerprint.as_ref().and_then(|content| content(request, body));
+        let content = own.map(|content| ("own", content)).or_else(|| {
+            let content_type = request.headers.get(CONTENT_TYPE)?;
+            Some(("multipart", without_boundary(content_type.as_bytes(), body)?))
+        });
+        let content = content.map(|(form, content)| (form, Box::new(hash(&content))));
+        Fingerprint { content, ..hash(body) }
+    }
+
     /// Returns the key of a request's record; `None` if the request is to be passed on as it is.
     ///
     /// `scope` is called if the request has an `Idempotency-Key`.
@@ -130,7 +191,7 @@ impl Idempotency {
         if !self.config.methods.iter().any(|method| method == request.method()) {
             return Ok(None);
         }
-        let mut values = request.header_values(HEADER);
+        let mut values = request.header_values(self.config.key_header.as_str());
         let Some(value) = values.next() else {
             let required = self.config.required;
             return if required { Err(Rejection::IdempotencyKeyMissing) } else { Ok(None) };
@@ -195,7 +256,7 @@ mod tests {
     use http::{Request, request::Parts};
     use tairlock::Client;
 
-    use super::*;
+    use super::{super::HEADER, *};
 
     fn parts(method: &str, keys: &[&[u8]]) -> Parts {
         let mut request = Request::builder().method(method).uri("/");

@@ -25,14 +25,13 @@ use tracing::Instrument as _;
 use super::{
     config::{Idempotency, REPLAYED},
     execution::{Admission, Completion, Execution},
-    fingerprint::{Fingerprint, KeyScope},
+    fingerprint::KeyScope,
     outcome::RequestOutcome,
     read_body::{ResponseBody, read_request_body, read_response_body},
     record::StoredResponse,
 };
 use crate::{
-    body::LockBody, key::RequestHead as _, layer_error::LayerError, outer_locks::OuterLocks,
-    rejection::Rejection,
+    body::LockBody, layer_error::LayerError, outer_locks::OuterLocks, rejection::Rejection,
 };
 
 /// Executes a request with an `Idempotency-Key` once, and sends the same response to its repetitions.
@@ -184,7 +183,7 @@ where
         let ready = mem::replace(&mut self.inner, clone);
         let layer = self.layer.clone();
         Box::pin(async move {
-            let handler = layer.idempotency.handler().clone();
+            let handler = layer.idempotency.own_rejections();
             match layer.serve(ready, request).await {
                 Ok(response) => Ok(response),
                 Err(error) => error.into_response(handler),
@@ -207,7 +206,7 @@ impl IdempotencyLayer {
         B::Error: Send,
     {
         let idempotency = self.idempotency.clone();
-        let (parts, body) = request.into_parts();
+        let (mut parts, body) = request.into_parts();
         let scope = || self.scope.as_ref().map_or(KeyScope::Global, |scope| scope(&parts));
         let key = idempotency.record_key(&parts, scope).map_err(LayerError::NotExecuted)?;
         let Some(key) = key else {
@@ -217,13 +216,10 @@ impl IdempotencyLayer {
         let limit = idempotency.max_request_body();
         let (body, trailers) =
             read_request_body(body, limit).await.map_err(LayerError::NotExecuted)?;
-        let (method, uri) = (parts.method.as_str(), (self.uri)(&parts));
-        let fingerprint = if self.scope.is_some() {
-            Fingerprint::new(method, uri.path(), uri.query(), &body)
-        } else {
-            let authorization = parts.header_values("authorization");
-            Fingerprint::with_authorization(method, uri.path(), uri.query(), &body, authorization)
-        };
+        let original = (self.uri)(&parts).clone();
+        let routed = mem::replace(&mut parts.uri, original);
+        let fingerprint = idempotency.fingerprint_of(&parts, &body, self.scope.is_some());
+        parts.uri = routed;
         let admitted = Box::pin(idempotency.admit(key, fingerprint)).await;
         let execution = match admitted.map_err(LayerError::NotExecuted)? {
             Admission::Replay(response) => return Ok(replay(response)),
@@ -278,7 +274,7 @@ where
         };
         Ok((parts, outcome, body))
     };
-    let (parts, outcome, body) = match execution.run(work).await? {
+    let (mut parts, outcome, body) = match execution.run(work).await? {
         Ok(response) => response,
         Err(error) => {
             // A time limit below this layer ends like this, in the middle of the work.
@@ -287,7 +283,14 @@ where
         }
     };
     let (completion, body) = match body {
-        ResponseBody::Unread(body) => (outcome.into(), Some(LockBody::passthrough(body))),
+        ResponseBody::Unread(body) => {
+            let restated =
+                idempotency.restate_rejection(&mut parts, outcome, body.size_hint().exact());
+            (
+                outcome.into(),
+                Some(restated.map_or_else(|| LockBody::passthrough(body), LockBody::full)),
+            )
+        }
         ResponseBody::NotStored(body) => (Completion::TooLarge, Some(body)),
         ResponseBody::Failed => (Completion::TooLarge, None),
         ResponseBody::Complete(body, Some(trailers))

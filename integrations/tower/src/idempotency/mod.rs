@@ -33,9 +33,11 @@ mod execution;
 mod fingerprint;
 mod in_flight;
 mod layer;
+mod multipart;
 mod outcome;
 mod read_body;
 mod record;
+mod retry_statuses;
 #[cfg(test)]
 mod tests;
 

@@ -2,7 +2,7 @@
 
 use http::{HeaderMap, header::RETRY_AFTER, response::Parts};
 
-use crate::{problem::Problem, rejection::Rejection};
+use crate::problem::Problem;
 
 /// The outcome of an idempotent request, as its response states it. It decides what repetitions get.
 ///
@@ -32,7 +32,7 @@ impl RequestOutcome {
     /// Returns the outcome that a response states. The first rule that fits decides:
     ///
     /// 1. The [`RequestOutcome`] in its extensions. A rejection from before the handler began has `NotExecuted` there.
-    /// 2. `Unknown` for any other [`Rejection`] or [`Problem`] in its extensions: the handler may have met the error
+    /// 2. `Unknown` for any other [`Rejection`](crate::Rejection) or [`Problem`] in its extensions: the handler may have met the error
     ///    after a side effect. Only one with the status 400 or 422 is `Completed`.
     /// 3. The `grpc-status` in its headers: `NotExecuted` for 5, 7, 10, 12 and 16; `Completed` for 0, 3, 6, 9 and 11;
     ///    otherwise `Unknown`.
@@ -47,13 +47,19 @@ impl RequestOutcome {
         if let Some(&stated) = extensions.get() {
             return stated;
         }
-        let problem = extensions.get::<Rejection>().map(Problem::from_rejection);
-        if let Some(problem) = problem.as_ref().or_else(|| extensions.get()) {
+        if let Some(problem) = Problem::of_response(response) {
             return Self::from_status(problem.status.as_u16(), false).after_work_began();
         }
         Self::from_grpc_status(headers).unwrap_or_else(|| {
             Self::from_status(status.as_u16(), headers.contains_key(RETRY_AFTER))
         })
+    }
+
+    /// Whether `response` is a 5xx of the handler itself, which states no outcome.
+    pub(super) fn is_own_server_error(response: &Parts) -> bool {
+        response.status.is_server_error()
+            && response.extensions.get::<Self>().is_none()
+            && Problem::of_response(response).is_none()
     }
 
     /// Whether the trailers of a completed response say that its work broke off.
@@ -99,6 +105,7 @@ mod tests {
     use tairlock::{Error, Key, LossReason};
 
     use super::{RequestOutcome::*, *};
+    use crate::Rejection;
 
     fn outcome(status: u16, change: impl FnOnce(&mut Parts)) -> RequestOutcome {
         let mut parts = Response::builder().status(status).body(()).unwrap().into_parts().0;

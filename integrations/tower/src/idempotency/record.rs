@@ -55,7 +55,7 @@ fn field_bytes((name, value): &(String, String)) -> (&str, Vec<u8>) {
 }
 
 /// The stored state of a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 pub(super) struct Record {
     /// The hash of the request.
     pub(super) fingerprint: String,
@@ -66,6 +66,26 @@ pub(super) struct Record {
     /// is not that of another header, which an earlier release stored under the same key.
     pub(super) is_unescaped: bool,
     /// The digest of the request's `Authorization`. `None` in a chosen scope, and in the records of earlier releases.
+    pub(super) authorization: Option<String>,
+    pub(super) content: Option<Content>,
+}
+
+/// Optional fields are not compared. When a rerun of an earlier release is refused, it restores this record without the
+/// fields that it does not know, and the first execution must still recognise it.
+impl PartialEq for Record {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.fingerprint, &self.execution_id, &self.state)
+            == (&other.fingerprint, &other.execution_id, &other.state)
+    }
+}
+
+/// The hashes of a request with another form in place of its body. The field names are stored on servers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Content {
+    /// `multipart` or `own`.
+    pub(super) form: String,
+    pub(super) fingerprint: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) authorization: Option<String>,
 }
 
@@ -97,6 +117,8 @@ struct RecordHeader {
     unescaped: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     authorization: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    content: Option<Content>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -125,6 +147,7 @@ fn encode(record: &Record) -> Result<Vec<u8>, BoxError> {
         trailers: response.map(|response| response.trailers.clone()).unwrap_or_default(),
         unescaped: record.is_unescaped,
         authorization: record.authorization.clone(),
+        content: record.content.clone(),
     };
     let mut bytes = serde_json::to_vec(&header)?;
     bytes.push(b'\n');
@@ -151,6 +174,7 @@ fn decode(bytes: &[u8]) -> Result<Record, BoxError> {
         state,
         is_unescaped: header.unescaped,
         authorization: header.authorization,
+        content: header.content,
     })
 }
 
@@ -172,8 +196,15 @@ mod tests {
                 state,
                 is_unescaped: true,
                 authorization: Some("a".into()),
+                content: Some(Content {
+                    form: "own".into(),
+                    fingerprint: "c".into(),
+                    authorization: Some("d".into()),
+                }),
             };
-            assert_eq!(decode(&encode(&record).unwrap()).unwrap(), record);
+            let decoded = decode(&encode(&record).unwrap()).unwrap();
+            assert_eq!(format!("{decoded:?}"), format!("{record:?}"));
+            assert_eq!(Record { content: None, ..decoded }, record);
         }
         let headers: Vec<_> = response.headers().collect();
         assert_eq!(headers, [("etag", b"\"\xe9\"".to_vec())]);
@@ -190,6 +221,7 @@ mod tests {
             state: RecordState::TooLarge,
             is_unescaped: false,
             authorization: None,
+            content: None,
         };
         let stored = b"{\"fingerprint\":\"f\",\"run\":\"r\",\"state\":\"not-kept\"}\n";
         assert_eq!(encode(&record).unwrap(), stored);

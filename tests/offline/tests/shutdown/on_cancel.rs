@@ -75,3 +75,84 @@ async fn panic_reaches_the_caller_and_frees_the_locks() {
     assert!(call.await.unwrap_err().is_panic());
     store.assert_all_released();
 }
+
+const TTL_SECONDS: u32 = 20;
+
+#[derive(Clone)]
+struct Till<T> {
+    locks: tairlock::Client,
+    name: T,
+    wait_secs: u64,
+    charges: Arc<AtomicU32>,
+}
+
+impl<T: Clone + std::fmt::Display + Send + Sync + 'static> Till<T> {
+    #[tairlock::run_once(key = "pay:{self.name}:{order}", using = self.locks, on_cancel = finish_on_clone)]
+    #[distributed_lock(key = "till", using = self.locks, ttl = TTL_SECONDS, wait = self.wait_secs)]
+    #[allow(unused_qualifications)]
+    async fn pay(&self, order: u32) -> Result<String, Error> {
+        use std::fmt::{self};
+        struct Receipt(u32);
+        impl fmt::Display for Receipt {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                write!(f, "receipt {}", self.0)
+            }
+        }
+        self::sleep(secs(30)).await;
+        let charge = || self.charges.fetch_add(1, Relaxed) + order;
+        Ok(format!("{} of {}", Receipt(charge()), self.name))
+    }
+}
+
+#[async_trait::async_trait]
+trait Refunds: Send + Sync {
+    async fn refund(&self, order: u32) -> Result<u32, Error>;
+    async fn close(&self, (day, till): (u32, u32)) -> Result<u32, Error>;
+}
+
+#[async_trait::async_trait]
+impl Refunds for Till<&'static str> {
+    #[tairlock::run_once(key = "refund:{order}", using = self.locks, on_cancel = finish_on_clone)]
+    async fn refund(&self, order: u32) -> Result<u32, Error> {
+        sleep(secs(30)).await;
+        Ok(self.charges.fetch_add(1, Relaxed) + order)
+    }
+
+    #[distributed_lock(key = "close:{day}:{till}", using = self.locks, on_cancel = finish_on_clone)]
+    async fn close(&self, (day, till): (u32, u32)) -> Result<u32, Error> {
+        sleep(secs(30)).await;
+        Ok(self.charges.fetch_add(day, Relaxed) + till)
+    }
+}
+
+fn till(store: &TestStore) -> Till<&'static str> {
+    Till { locks: store.client(), name: "a", wait_secs: 7, charges: Arc::default() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn method_finishes_on_a_clone_after_its_receiver_is_dropped() {
+    let store = TestStore::with_tokio_time();
+    let kept = till(&store);
+    let (plain, boxed): (_, Box<dyn Refunds>) = (kept.clone(), Box::new(kept.clone()));
+    assert!(timeout(secs(1), plain.pay(7)).await.is_err());
+    assert!(timeout(secs(1), boxed.refund(7)).await.is_err());
+    assert!(timeout(secs(1), boxed.close((10, 1))).await.is_err());
+    drop((plain, boxed));
+    store.assert_held("close:10:1");
+    sleep(secs(60)).await;
+    assert_eq!(kept.pay(7).await.unwrap(), "receipt 7 of a");
+    assert_eq!((kept.refund(7).await.unwrap(), kept.charges.load(Relaxed)), (8, 12));
+    store.assert_all_released();
+}
+
+#[tokio::test(start_paused = true)]
+async fn integers_are_seconds() {
+    let store = TestStore::with_tokio_time();
+    let (till, elsewhere) = (till(&store), store.hold("till"));
+    assert!(till.pay(1).await.unwrap_err().is_busy());
+    assert_eq!(store.elapsed().as_secs(), 7);
+    drop(elsewhere);
+    assert!(timeout(secs(1), till.pay(1)).await.is_err());
+    let holder = till.locks.inspect("till").await.unwrap().expect("a holder");
+    assert!((secs(19)..=secs(20)).contains(&holder.remaining().unwrap()), "{holder:?}");
+}

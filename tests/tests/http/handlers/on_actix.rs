@@ -16,10 +16,10 @@ use tairlock::{Client, distributed_lock, optimistic_retry};
 use tairlock_actix::{Idempotency, IdempotencyMiddleware, LockRejection, Locked, Permit};
 
 use super::{
-    Account, Order, Page, Printer, Reports, Transfer, check_handlers, check_payments,
-    check_work_beyond_handler,
+    Account, Order, Page, Printer, Reports, Transfer, check_busy_then_served, check_handlers,
+    check_payments, check_work_beyond_handler,
 };
-use crate::fixtures::Probe;
+use crate::{fixtures::Probe, rejections::of_kind};
 
 fn tenant(request: &HttpRequest) -> &str {
     let tenant = request.headers().get("x-tenant");
@@ -99,6 +99,23 @@ fn payments(idempotency: Idempotency) -> impl HttpServiceFactory {
     payments.wrap_fn(|request, inner| inner.call(authenticate(request)))
 }
 
+#[distributed_lock(key = "order:{id}", using = locks, wait = 0, or_else = |error| Err(LockRejection::from(error).into()))]
+async fn ship(locks: Data<Client>, id: Path<u64>) -> actix_web::Result<String> {
+    Ok(format!("order {id} is shipped"))
+}
+
+#[optimistic_retry]
+async fn count(runs: &mut u32) -> Result<(), LockRejection> {
+    *runs += 1;
+    Err(of_kind(if *runs == 1 { "conflict" } else { "busy" }).into())
+}
+
+#[tokio::test]
+async fn conflict_in_a_rejection_is_retried() {
+    let mut runs = 0;
+    assert_eq!((count(&mut runs).await.is_err(), runs), (true, 2));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn actix_runs_annotated_handlers() {
     let (locks, (send, receive)) = (Client::in_memory(), channel());
@@ -111,6 +128,8 @@ async fn actix_runs_annotated_handlers() {
             let app = App::new().app_data(data.clone()).service(restock);
             let app = app.app_data(printer.clone()).service(invoice).service(export);
             let app = app.service(payments(idempotency.clone()));
+            let once = IdempotencyMiddleware::new(idempotency.clone());
+            let app = app.service(web::resource("/ship/{id}").post(ship).wrap(once));
             app.service(settle).service(transfer).service(publish)
         };
         actix_web::rt::System::new().block_on(async move {
@@ -126,5 +145,6 @@ async fn actix_runs_annotated_handlers() {
     check_handlers(addr, &locks).await;
     check_payments(addr).await;
     check_work_beyond_handler(addr, &probe).await;
+    check_busy_then_served(addr, &locks, "order:5", "/ship/5", "order 5 is shipped").await;
     handle.stop(false).await;
 }

@@ -12,7 +12,7 @@ use axum::{
 };
 use axum::{debug_handler, http::HeaderMap};
 use futures_util::StreamExt as _;
-use tairlock::{Client, KeyBuilder, distributed_lock, optimistic_retry};
+use tairlock::{Client, KeyBuilder, distributed_lock, optimistic_retry, run_once};
 use tairlock_axum::{
     Idempotency, IdempotencyLayer, InvalidLockKey, LockKey, LockRejection, Locked, Permit,
     RequestHead,
@@ -21,12 +21,13 @@ use tairlock_axum::{
 use tokio::{net::TcpListener, task::spawn_blocking};
 
 use super::{
-    Account, Order, Page, Printer, Reports, Transfer, check_handlers, check_payments,
-    check_work_beyond_handler,
+    Account, Order, Page, Printer, Reports, Transfer, check_busy_then_served, check_handlers,
+    check_payments, check_work_beyond_handler,
 };
 use crate::{
     fixtures::Probe,
     http_client::{get as send_get, post as send_post},
+    rejections::of_kind,
     with_timeout,
 };
 
@@ -180,6 +181,51 @@ fn payments(locks: Client) -> Router<Shop> {
         .scope(|request| Some(request.extensions.get::<Account>()?.0.clone()));
     // The last layer is the outermost: it authenticates, and inserts the `Account`.
     Router::new().route("/payments", post(pay)).layer(once).layer(map_request(authenticate))
+}
+
+#[run_once(key = "payment:{order}", using = locks, wait = 0, on_cancel = finish)]
+async fn charge(locks: Client, order: u64) -> Result<String, tairlock::Error> {
+    Ok(format!("receipt {order}"))
+}
+
+/// `charge` has `#[run_once]`, and is the only effect. Its record guards the payment, so the request may run again.
+async fn pay_order(
+    State(locks): State<Client>,
+    Path(order): Path<u64>,
+) -> Result<String, LockRejection> {
+    charge(locks, order).await.map_err(|error| LockRejection::from(error).not_executed())
+}
+
+/// On actix, the return type is `actix_web::Result<String>`.
+#[distributed_lock(key = "order:{id}", using = locks, wait = 0, or_else = |error| Err(LockRejection::from(error).into()))]
+async fn ship(State(locks): State<Client>, Path(id): Path<u64>) -> axum::response::Result<String> {
+    Ok(format!("order {id} is shipped"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn request_that_found_its_lock_busy_is_executed_later() {
+    let locks = Client::in_memory();
+    let app = Router::new().route("/pay/{id}", post(pay_order)).route("/ship/{id}", post(ship));
+    let app = app.layer(IdempotencyLayer::new(Idempotency::new(locks.clone())));
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let addr = listener.local_addr().expect("an address");
+    tokio::spawn(axum::serve(listener, app.with_state(locks.clone())).into_future());
+    check_busy_then_served(addr, &locks, "payment:7", "/pay/7", "receipt 7").await;
+    check_busy_then_served(addr, &locks, "order:7", "/ship/7", "order 7 is shipped").await;
+}
+
+#[optimistic_retry]
+async fn count(runs: &mut u32, kind: &str) -> Result<(), LockRejection> {
+    *runs += 1;
+    if *runs == 1 { Err(of_kind(kind).into()) } else { Ok(()) }
+}
+
+#[tokio::test]
+async fn conflict_in_a_rejection_is_retried() {
+    for (kind, expected) in [("conflict", 2), ("busy", 1), ("in-flight", 1)] {
+        let mut runs = 0;
+        assert_eq!((count(&mut runs, kind).await.is_ok(), runs), (expected == 2, expected));
+    }
 }
 
 /// The attribute below `debug_handler` is the same.

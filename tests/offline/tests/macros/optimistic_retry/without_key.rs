@@ -136,3 +136,24 @@ async fn or_else_handles_exhaustion() {
     }
     assert!(given_up().await.is_ok());
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct Transparent(#[from] Error);
+
+#[optimistic_retry]
+async fn behind_transparent(first: &Error, runs: &mut u32) -> anyhow::Result<()> {
+    *runs += 1;
+    if *runs == 1 { Err(Transparent(first.clone()).into()) } else { Ok(()) }
+}
+
+#[tokio::test]
+async fn conflict_behind_a_transparent_error_is_retried() {
+    let key = tairlock::Key::new("transparent").unwrap();
+    let conflict = Error::Conflict { key: key.clone(), expected: Some(1), found: Some(2) };
+    for (first, expected) in [(conflict, (true, 2)), (Error::NotFound { key }, (false, 1))] {
+        let mut runs = 0;
+        let is_ok = behind_transparent(&first, &mut runs).await.is_ok();
+        assert_eq!((is_ok, runs), expected, "{first}");
+    }
+}
