@@ -11,7 +11,7 @@ use crate::{
     arguments::{InspectArguments, TargetArguments},
     deployment::{Source, connect_sources},
     keys::{explain_missing, look_up, printed_key},
-    once,
+    once::{self, request::Request},
     output::{LockRecord, OnceSummary, is_wrong_type, print, print_json, report, shown},
 };
 
@@ -24,7 +24,10 @@ pub(crate) async fn inspect(
     let sources = connect_sources(target).await?;
     let mut records = Vec::new();
     for typed in &arguments.keys {
-        let found = describe(&sources, typed).await?;
+        let found = match describe_request(&sources, arguments, typed).await? {
+            Some(request) => vec![request],
+            None => describe(&sources, typed).await?,
+        };
         if json {
             found.iter().try_for_each(print_json)?;
         } else {
@@ -38,6 +41,26 @@ pub(crate) async fn inspect(
         print(&LockRecord::table(&records).to_string())?;
     }
     Ok(())
+}
+
+/// Returns the record and the lock of the idempotent request that `typed` names, if it names one.
+async fn describe_request(
+    sources: &[Source],
+    arguments: &InspectArguments,
+    typed: &OsStr,
+) -> anyhow::Result<Option<LockRecord>> {
+    let [Source { server: None, client }] = sources else {
+        anyhow::ensure!(
+            !arguments.request.names_request(),
+            "a quorum stores no idempotent requests; leave out --scope and --request"
+        );
+        return Ok(None);
+    };
+    let Some(request) = Request::find(client, &arguments.request, typed).await? else {
+        return Ok(None);
+    };
+    let lock = client.status(format!("{}:lock", request.key)).await?;
+    Ok(Some(LockRecord::new(None, request.key.as_bytes(), &lock).with_once(request.summary())))
 }
 
 /// Returns what each source has at the key that `typed` names.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::bail;
 use futures_util::{StreamExt as _, stream};
 use serde::Serialize;
-use tairlock::{Client, Holder, Key, Operation};
+use tairlock::{BackendErrorKind, Client, Holder, Key, Operation};
 use tairlock_core::{
     dialect::{
         SCAN_START, has_permits, key_state, parse_key_state, parse_scan, permits_state, scan,
@@ -19,7 +19,10 @@ use crate::{
     arguments::{LsArguments, TargetArguments},
     deployment::{Deployment, NodeConnection, Source, connect, connect_sources},
     keys::explain_prefix,
-    once,
+    once::{
+        self,
+        request::{self, Request},
+    },
     output::{
         LockRecord, OnceState, OnceSummary, Progress, chains, is_wrong_type, key_field, names,
         print, print_json, report, shown,
@@ -43,6 +46,8 @@ struct Record {
 #[derive(Clone, Copy)]
 enum Wanted {
     Locks,
+    /// Every key that may be the record of an idempotent request.
+    Requests,
     /// The scan stops once it has found more records than `limit`.
     Records {
         limit: usize,
@@ -132,14 +137,20 @@ async fn list_records(
     }
     let client = connect(target).await?;
     let keys = find(arguments, target, Wanted::Records { limit: usize::MAX }).await?;
-    let records = read_records(&client, &keys, arguments.unknown).await?;
+    let mut records = read_records(&client, &keys, arguments.unknown).await?;
+    let mut requests = BTreeSet::new();
+    if arguments.unknown {
+        requests = find(arguments, target, Wanted::Requests).await?;
+        records.extend(unfinished_requests(&client, &requests).await?);
+        records.sort_by_key(|&(key, _)| key);
+    }
     if json {
         return records
             .into_iter()
             .try_for_each(|(key, once)| print_json(&Record { key: key_field(key), once }));
     }
     print(&OnceSummary::table(&records).to_string())?;
-    if keys.is_empty() {
+    if keys.is_empty() && requests.is_empty() {
         explain_prefix(arguments.pattern.as_encoded_bytes(), &target.prefix);
     }
     Ok(())
@@ -170,6 +181,33 @@ async fn read_records<'a>(
     Ok(records)
 }
 
+async fn unfinished_requests<'a>(
+    client: &Client,
+    keys: &'a BTreeSet<Vec<u8>>,
+) -> anyhow::Result<Vec<(&'a [u8], OnceSummary)>> {
+    let progress = Progress::new();
+    let reads = stream::iter(keys).map(async |key| (key, Request::at(client, key).await));
+    let mut reads = reads.buffered(CONCURRENT).enumerate();
+    let mut records = Vec::new();
+    while let Some((count, (key, request))) = reads.next().await {
+        let once = match request {
+            Ok(request) => request.and_then(|it| it.summary()),
+            Err(error)
+                if error
+                    .backend_error()
+                    .is_some_and(|it| it.kind() == BackendErrorKind::Permission) =>
+            {
+                report(&format!("not all idempotent requests are listed: {error}"));
+                break;
+            }
+            Err(error) => return Err(error.into()),
+        };
+        records.extend(once.filter(|it| it.state == OnceState::Unknown).map(|it| (&key[..], it)));
+        progress.show(format!("{count} of {} requests", keys.len()));
+    }
+    Ok(records)
+}
+
 /// Returns the keys that match the pattern, without the prefix, and without the suffix of a record.
 async fn find(
     arguments: &LsArguments,
@@ -177,11 +215,15 @@ async fn find(
     wanted: Wanted,
 ) -> anyhow::Result<BTreeSet<Vec<u8>>> {
     let (suffix, limit) = match wanted {
-        Wanted::Locks => (&b""[..], usize::MAX),
+        Wanted::Locks | Wanted::Requests => (&b""[..], usize::MAX),
         Wanted::Records { limit } => (RECORD_SUFFIX, limit),
     };
     let (prefix, progress) = (target.prefix.as_bytes(), Progress::new());
-    let pattern = [&literal(prefix), arguments.pattern.as_encoded_bytes(), suffix].concat();
+    let typed = arguments.pattern.as_encoded_bytes();
+    let start = if matches!(wanted, Wanted::Requests) { request::PREFIX.as_bytes() } else { b"" };
+    // The default pattern would have the server send every key that it has.
+    let pattern =
+        [&literal(prefix), if typed == b"*" { start } else { b"" }, typed, suffix].concat();
     let mut found = BTreeSet::new();
     for mut node in Deployment::new(target)?.connect_nodes(target).await? {
         let mut cursor = SCAN_START;
@@ -191,7 +233,9 @@ async fn find(
                 keys = locks(&mut node, keys).await?;
             }
             let keys = keys.iter().filter_map(|key| key.strip_prefix(prefix)?.strip_suffix(suffix));
-            found.extend(keys.filter(|key| !key.is_empty()).map(Vec::from));
+            found.extend(
+                keys.filter(|key| !key.is_empty() && key.starts_with(start)).map(Vec::from),
+            );
             progress.show(format!("{}: {} keys so far", node.address(), found.len()));
             cursor = next;
             if cursor == SCAN_START {

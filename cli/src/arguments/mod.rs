@@ -238,12 +238,39 @@ fn variable_name(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// The arguments that name an idempotent request as its client knows it.
+#[derive(Args, Debug)]
+pub(crate) struct RequestArguments {
+    /// Takes KEY for the Idempotency-Key of a request in this scope, such as the customer's account.
+    #[arg(long, value_name = "SCOPE")]
+    pub(crate) scope: Option<String>,
+
+    /// Takes KEY for the Idempotency-Key of a request to a service that sets no scope.
+    #[arg(long)]
+    request: bool,
+}
+
+impl RequestArguments {
+    pub(crate) const fn names_request(&self) -> bool {
+        self.request || self.scope.is_some()
+    }
+}
+
+fn header(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) =
+        text.split_once(':').ok_or("write a name and a value, as in 'location: /orders/7'")?;
+    Ok((name.to_ascii_lowercase(), value.trim().to_owned()))
+}
+
 /// The arguments of `inspect`.
 #[derive(Args, Debug)]
 pub(crate) struct InspectArguments {
     /// The locks.
     #[arg(required = true, value_name = "KEY")]
     pub(crate) keys: Vec<OsString>,
+
+    #[command(flatten)]
+    pub(crate) request: RequestArguments,
 }
 
 /// The arguments of `ls`.
@@ -261,7 +288,7 @@ pub(crate) struct LsArguments {
     #[arg(long, conflicts_with = "chains")]
     pub(crate) once: bool,
 
-    /// Lists only the records whose outcome is unknown.
+    /// Lists only the records whose outcome is unknown, and unfinished idempotent requests.
     #[arg(long, conflicts_with = "chains")]
     pub(crate) unknown: bool,
 }
@@ -326,6 +353,9 @@ pub(crate) struct ForgetArguments {
     /// Removes only the unknown outcome of the run with this id, as `ls --unknown` shows it.
     #[arg(long, value_name = "ID", value_parser = run_id)]
     pub(crate) run: Option<String>,
+
+    #[command(flatten)]
+    pub(crate) request: RequestArguments,
 }
 
 /// The arguments of `resolve`.
@@ -345,6 +375,17 @@ pub(crate) struct ResolveArguments {
     /// Reads the result from this file.
     #[arg(long, value_name = "FILE", conflicts_with = "result")]
     pub(crate) file: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub(crate) request: RequestArguments,
+
+    /// The status of the response to an idempotent request. The result is its body.
+    #[arg(long, value_name = "CODE", value_parser = clap::value_parser!(u16).range(200..600))]
+    pub(crate) status: Option<u16>,
+
+    /// A header of that response, as `NAME: VALUE`. Unless --raw is given, the content type defaults to JSON.
+    #[arg(long = "header", value_name = "LINE", value_parser = header, requires = "status")]
+    pub(crate) headers: Vec<(String, String)>,
 
     /// Stores the result without checking that it is JSON, for a program with another codec.
     #[arg(long)]

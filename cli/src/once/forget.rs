@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use serde::Serialize;
 use tairlock::{Client, Codec};
 
-use super::{Found, explain_other_run, report_in_progress, settle};
+use super::{Found, explain_other_run, report_in_progress, request::Request, settle};
 use crate::{
     arguments::{ForgetArguments, TargetArguments},
     deployment::connect,
@@ -58,6 +58,11 @@ async fn forget_each(
     };
     let mut code = ExitCode::SUCCESS;
     for typed in &arguments.keys {
+        if let Some(request) = Request::find(client, &arguments.request, typed).await? {
+            let own = request.forget(arguments, json).await?;
+            code = if own == ExitCode::SUCCESS { code } else { own };
+            continue;
+        }
         let (key, found) = look_up(typed, &forget).await;
         let found = match found {
             Ok(found) => found,

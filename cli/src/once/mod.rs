@@ -1,6 +1,7 @@
 //! The records of work that runs once: reading them, `forget` and `resolve`.
 
 mod forget;
+pub(crate) mod request;
 mod resolve;
 
 use std::process::ExitCode;

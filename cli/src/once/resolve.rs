@@ -6,7 +6,7 @@ use anyhow::{Context as _, bail};
 use serde::{Serialize, de::IgnoredAny};
 use tairlock::{Codec, Expiry, Once};
 
-use super::{explain_other_run, report_in_progress, settle};
+use super::{explain_other_run, report_in_progress, request::Request, settle};
 use crate::{
     arguments::{ResolveArguments, TargetArguments},
     deployment::connect,
@@ -32,6 +32,16 @@ pub(crate) async fn resolve(
 ) -> anyhow::Result<ExitCode> {
     let result = result(arguments)?;
     let client = connect(target).await?;
+    if let Some(request) = Request::find(&client, &arguments.request, &arguments.key).await? {
+        let code = request.resolve(arguments, result, json).await;
+        client.close().await;
+        return code;
+    }
+    anyhow::ensure!(
+        arguments.status.is_none(),
+        "\"{}\" is not the record of an idempotent request; pass --scope or --request for an Idempotency-Key, or leave out --status",
+        shown(arguments.key.as_encoded_bytes())
+    );
     let (id, keep) =
         (arguments.run.as_deref(), arguments.keep.map(|keep| keep.min(Expiry::LONGEST)));
     let resolve = async |key: &[u8]| {

@@ -3,6 +3,7 @@
 use serde::Serialize;
 use tairlock::{Key, OnceRun, OnceStatus};
 use tairlock_core::once::OnceRecord;
+use tairlock_tower::idempotency::RequestStatus;
 
 use super::{
     table::Table,
@@ -46,6 +47,9 @@ pub(crate) struct OnceSummary {
     resolved_by: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     result: Option<Content>,
+    /// The status of the response to an idempotent request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<u16>,
 }
 
 impl OnceSummary {
@@ -59,6 +63,7 @@ impl OnceSummary {
             fingerprint: run.and_then(OnceRun::fingerprint).map(str::to_owned),
             resolved_by: run.and_then(OnceRun::resolved_by).map(str::to_owned),
             result: result.map(|bytes| Content(bytes.to_vec())),
+            status: None,
         }
     }
 
@@ -79,6 +84,21 @@ impl OnceSummary {
         })
     }
 
+    /// Returns the summary of an idempotent request, or `None` if there is no record.
+    pub(crate) fn of_request(status: &RequestStatus) -> Option<Self> {
+        let (state, run, response) = match status {
+            RequestStatus::Missing => return None,
+            RequestStatus::Running => (OnceState::Running, None, None),
+            RequestStatus::Unknown { run, .. } => {
+                (OnceState::Unknown, Some(run.id().to_owned()), None)
+            }
+            RequestStatus::Done { response, .. } => (OnceState::Done, None, response.as_ref()),
+            _ => (OnceState::Unreadable, None, None),
+        };
+        let summary = Self::new(state, None, response.map(|it| &it.body[..]));
+        Some(Self { run, status: response.map(|it| it.status), ..summary })
+    }
+
     /// Returns the summary of a record that the caller has read under its lock, which therefore no run holds.
     pub(crate) fn of_locked(key: &[u8], bytes: &[u8]) -> Self {
         let record = Key::new(key).ok().and_then(|key| OnceRecord::CODEC.decode(&key, bytes).ok());
@@ -97,7 +117,13 @@ impl OnceSummary {
     /// Returns the state, the origin and the beginning of the result.
     pub(crate) fn sentence(&self) -> String {
         let result = self.result.as_ref().map(|result| format!(", result: {}", result.preview()));
-        format!("{}{}{}", <&str>::from(self.state), self.origin(), result.unwrap_or_default())
+        let status = self.status.map(|status| format!(", status: {status}")).unwrap_or_default();
+        format!(
+            "{}{}{status}{}",
+            <&str>::from(self.state),
+            self.origin(),
+            result.unwrap_or_default()
+        )
     }
 
     /// Returns whose run it is, in parentheses after a space. The text is empty if the record does not say.

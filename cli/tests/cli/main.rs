@@ -14,6 +14,7 @@ mod input;
 mod once;
 mod pipes;
 mod records;
+mod requests;
 mod run;
 mod secrets;
 mod terminal;

@@ -32,6 +32,12 @@ enum HolderId {
 /// The number of bytes of a foreign value that are shown.
 const SHOWN: usize = 128;
 
+/// Returns the token of `holder`. It is no method, because users must not see it.
+#[must_use]
+pub const fn holder_token(holder: &Holder) -> &Token {
+    &holder.token
+}
+
 impl Holder {
     /// Returns the holder's label, `host:pid` by default; `None` if labels are off or another program holds the lock.
     #[must_use]

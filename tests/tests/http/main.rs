@@ -24,6 +24,7 @@ mod services;
 mod stock;
 mod stored_records;
 mod trailers;
+mod unfinished;
 mod walkthrough;
 
 use std::future::Future;

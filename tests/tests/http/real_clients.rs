@@ -1,10 +1,20 @@
 //! Two instances of a payment API behind nginx, under curl, urllib3 and the Stripe SDK.
 
-use std::{collections::BTreeMap, fs, net::TcpStream, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    net::TcpStream,
+    path::PathBuf,
+    process::Command,
+};
 
 use serde_json::Value;
 use tairlock_tests::{
-    Server, binaries::Binary, program::Program, real_time::wait_until, server::free_port,
+    Server,
+    binaries::{Binary, skip_if_allowed},
+    program::Program,
+    real_time::wait_until,
+    server::free_port,
 };
 use tempfile::TempDir;
 
@@ -102,6 +112,35 @@ impl Site {
         statuses.map(|status| status.parse().expect("a status")).collect()
     }
 
+    /// Runs the command line, which must succeed, and returns its JSON.
+    fn tairlock(&self, arguments: &[&str]) -> Vec<Value> {
+        let built = PathBuf::from(env!("CARGO_BIN_EXE_payments")).with_file_name("tairlock");
+        let program = std::env::var_os("TAIRLOCK_CLI").map_or(built, PathBuf::from);
+        if !program.is_file() {
+            skip_if_allowed("the command line");
+            panic!(
+                "{program:?} is missing: run `cargo build -p tairlock-cli`, or set TAIRLOCK_CLI"
+            );
+        }
+        let mut command = Command::new(program);
+        command.env_clear().env("TAIRLOCK_URL", self.server.url()).env("TAIRLOCK_TIMEOUT", "30s");
+        let output = command.arg("--json").args(arguments).output().expect("the command line");
+        assert!(output.status.success(), "{arguments:?}: {output:?}");
+        serde_json::Deserializer::from_slice(&output.stdout)
+            .into_iter()
+            .map(Result::unwrap)
+            .collect()
+    }
+
+    /// Waits until each client has paid one more order of the load.
+    fn wait_for_load(&self) {
+        let charges =
+            |client| self.lines("charges").iter().filter(|it| it.starts_with(client)).count();
+        for (client, before) in CLIENTS.map(|client| (client, charges(client))) {
+            wait_until(client, || charges(client) > before);
+        }
+    }
+
     fn wait_until_stopped(&self, names: &[&str]) {
         for order in orders(names) {
             wait_until(&order, || self.file(&format!("stopped-{order}")).exists());
@@ -166,6 +205,103 @@ fn clients_retry_a_busy_lock_and_a_request_in_flight_on_axum() {
 #[test]
 fn clients_retry_a_busy_lock_and_a_request_in_flight_on_actix() {
     check_retries(Framework::Actix);
+}
+
+fn check_rolling_restart(framework: Framework) {
+    let mut site = Site::start(framework);
+    site.set("load", true);
+    site.set("stop", true);
+    let stopped = ["early1", "early2", "late1", "late2"];
+    let clients = site.pay(&[&[site.file("load").to_str().expect("text")], &stopped[..]].concat());
+    site.wait_until_stopped(&stopped);
+    for nth in 0..2 {
+        site.wait_for_load();
+        site.instances[nth].terminate();
+        assert_eq!(site.instances[nth].line(), "stopping");
+        if nth == 0 {
+            site.wait_for_load();
+            site.set("stop", false);
+        }
+        assert_eq!(site.instances[nth].line(), "everything is released");
+        assert!(site.instances[nth].exited_successfully());
+        site.instances[nth] = site.start_instance(nth);
+    }
+    site.wait_for_load();
+    site.set("load", false);
+    let ends = ends(clients);
+    for (order, end) in &ends {
+        assert_eq!(*end, (201, order.clone()));
+    }
+    site.assert_charged_once(&ends);
+    assert_eq!(site.tairlock(&["ls", "--unknown"]), [] as [Value; 0]);
+}
+
+#[test]
+fn rolling_restart_on_axum_ends_in_receipts() {
+    check_rolling_restart(Framework::Axum);
+}
+
+#[test]
+fn rolling_restart_on_actix_ends_in_receipts() {
+    check_rolling_restart(Framework::Actix);
+}
+
+fn check_kill(framework: Framework) {
+    let mut site = Site::start(framework);
+    site.set("load", true);
+    site.set("stop", true);
+    let stopped = ["early", "late"];
+    let clients = site.pay(&[&[site.file("load").to_str().expect("text")], &stopped[..]].concat());
+    site.wait_until_stopped(&stopped);
+    for nth in 0..2 {
+        site.wait_for_load();
+        site.instances[nth].kill();
+        site.instances[nth] = site.start_instance(nth);
+    }
+    site.set("load", false);
+    let mut all = ends(clients);
+    site.set("stop", false);
+
+    let unfinished = (422, "unfinished".to_owned());
+    let refused: Vec<_> = all.keys().filter(|order| all[*order] == unfinished).cloned().collect();
+    assert!(orders(&stopped).iter().all(|order| refused.contains(order)), "{all:?}");
+    let listed = site.tairlock(&["ls", "--unknown"]);
+    assert_eq!(listed.len(), refused.len(), "{listed:?}");
+    for (order, record) in refused.iter().zip(&listed) {
+        let statuses = site.attempts(order);
+        assert_eq!(
+            statuses.iter().filter(|&&status| status == 422).count(),
+            1,
+            "{order} was retried"
+        );
+        assert_eq!(record["key"], format!("idempotency:shop%3A1:{order}"));
+        let request =
+            ["--scope", "shop:1", order, "--run", record["once"]["run"].as_str().expect("an id")];
+        let receipt = format!(r#"{{"object":"charge","id":"{order}"}}"#);
+        match site.lines("charges").contains(order) {
+            true => site
+                .tairlock(&[&["resolve"], &request[..], &["--status", "201", &receipt]].concat()),
+            false => site.tairlock(&[&["forget", "--unknown"], &request[..]].concat()),
+        };
+    }
+    assert_eq!(site.tairlock(&["ls", "--unknown"]), [] as [Value; 0]);
+
+    let names = refused.iter().filter_map(|order| Some(order.split_once('-')?.1));
+    all.extend(ends(site.pay(&Vec::from_iter(names.collect::<BTreeSet<_>>()))));
+    for (order, end) in &all {
+        assert_eq!(*end, (201, order.clone()));
+    }
+    site.assert_charged_once(&all);
+}
+
+#[test]
+fn requests_of_killed_instances_on_axum_are_settled() {
+    check_kill(Framework::Axum);
+}
+
+#[test]
+fn requests_of_killed_instances_on_actix_are_settled() {
+    check_kill(Framework::Actix);
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub const REPLAYED: &str = "idempotency-replayed";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OnIncomplete {
-    /// 409 `unfinished` until the record expires: an operator has to find out what was done.
+    /// 409 `unfinished` until the record expires, or an operator has found out what was done, and [settles](Idempotency::status) it.
     #[default]
     Reject,
     /// The request is executed again once the lease has ended, for work that can safely be repeated.

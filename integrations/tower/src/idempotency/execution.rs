@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 use sha2::{Digest, Sha256};
 use tairlock::{
     __private::{Admitted, LockedRecord, RecordCall, RecordGuard, record_call, run_held},
-    Error,
+    Error, Token,
 };
 
 use super::{
@@ -71,7 +71,7 @@ impl Idempotency {
         fingerprint: Fingerprint,
     ) -> Result<Admission, Rejection> {
         let lookup = RecordLookup { idempotency: self, key: &key, fingerprint: &fingerprint };
-        let mut call = lookup.call()?;
+        let mut call = self.record_call(&key)?;
         let found = call.read().await?;
         if found.is_none()
             && let Some(response) = self.former_response(&key, &fingerprint).await?
@@ -82,9 +82,7 @@ impl Idempotency {
             Decision::Replay(response) => return Ok(Admission::Replay(response)),
             Decision::Execute(locked) => locked,
         };
-        // The token is a secret, so the record holds a hash of it.
-        let hash = Sha256::digest(locked.guard().0.lease().token().as_bytes());
-        let execution_id = hex(&hash[..8]);
+        let execution_id = execution_id(locked.guard().0.lease().token());
         let begun = Record {
             authorization: fingerprint.authorization_digest(&execution_id),
             content: fingerprint.stored_content(&execution_id),
@@ -112,7 +110,7 @@ impl Idempotency {
     ) -> Result<Option<StoredResponse>, Rejection> {
         for key in former_keys(key) {
             let lookup = RecordLookup { idempotency: self, key: &key, fingerprint };
-            let mut call = lookup.call()?;
+            let mut call = self.record_call(&key)?;
             let found = call.read().await?.filter(|record| !record.is_unescaped);
             if found.is_some()
                 && let Decision::Replay(response) = lookup.decide(call, found).await?
@@ -122,6 +120,17 @@ impl Idempotency {
         }
         Ok(None)
     }
+
+    pub(super) fn record_call(&self, key: &str) -> Result<RecordCall<Record>, Error> {
+        let lock = self.client.lock(format!("{key}:lock"));
+        let lock = lock.ttl(self.config.ttl).wait(self.config.wait).name(NAME);
+        record_call(&lock, key, RECORD_CODEC, self.config.expire_after)
+    }
+}
+
+/// Returns the identifier of the execution whose lock has `token`. The token is a secret, so the record holds a hash of it.
+pub(super) fn execution_id(token: &Token) -> String {
+    hex(&Sha256::digest(token.as_bytes())[..8])
 }
 
 /// A request that asks for the record under one key.
@@ -138,13 +147,6 @@ enum Decision {
 }
 
 impl RecordLookup<'_> {
-    fn call(&self) -> Result<RecordCall<Record>, Error> {
-        let Idempotency { client, config, .. } = self.idempotency;
-        let lock = client.lock(format!("{}:lock", self.key));
-        let lock = lock.ttl(config.ttl).wait(config.wait).name(NAME);
-        record_call(&lock, self.key, RECORD_CODEC, config.expire_after)
-    }
-
     /// Decides by `found` if that has ended. Otherwise waits for the record's lock, and decides by the record then.
     async fn decide(
         &self,

@@ -199,19 +199,26 @@ impl Idempotency {
         if values.next().is_some() {
             return Err(Rejection::IdempotencyKeyInvalid("the header is sent more than once"));
         }
-        let (key, name) = (parse_key(value)?, KeyBuilder::new().literal("idempotency:"));
+        let key = parse_key(value)?;
         let name = match scope() {
-            KeyScope::Global => name,
-            KeyScope::Account(scope) => name.value(&scope).literal(":"),
+            KeyScope::Global => key_of_record(None, &key),
+            KeyScope::Account(scope) => key_of_record(Some(&scope), &key),
             KeyScope::Missing => return Err(Rejection::IdempotencyScopeMissing),
         };
-        let name = String::from_utf8_lossy(name.value(&key).as_ref()).into_owned();
         // Under a former key, too, this request would wait for the outer layer that executes it.
         let is_executed = request.extension().is_some_and(|ExecutionMark(outer)| {
             outer == name || former_keys(&name).contains(&outer)
         });
         Ok(Some(name).filter(|_| !is_executed))
     }
+}
+
+pub(super) fn key_of_record(scope: Option<&str>, key: &str) -> String {
+    let mut name = KeyBuilder::new().literal("idempotency:");
+    if let Some(scope) = scope {
+        name = name.value(scope).literal(":");
+    }
+    String::from_utf8_lossy(name.value(key).as_ref()).into_owned()
 }
 
 /// Returns the other keys under which release af42542 may have stored the record with this key.
@@ -231,7 +238,7 @@ pub(super) fn former_keys(key: &str) -> Vec<String> {
 /// Returns the key of a header's value: a string of RFC 8941, whose parameters are ignored, or bare characters.
 ///
 /// The draft prescribes the string, and many clients omit its quotes.
-fn parse_key(value: &[u8]) -> Result<String, Rejection> {
+pub(super) fn parse_key(value: &[u8]) -> Result<String, Rejection> {
     let value = value.trim_ascii();
     let key = if value.first() == Some(&b'"') {
         match Parser::new(value).parse::<Item>() {

@@ -15,7 +15,8 @@
 //!
 //! A response is stored if it says that the work was done. If it says that nothing was done, the record is removed,
 //! and the next request with the key is executed. If it says neither, as 500 does, the request stays incomplete.
-//! [`RequestOutcome`] has the rules. A record that cannot be written in an outage is written when the server is back.
+//! [`RequestOutcome`] has the rules, and [`Idempotency::status`] finds and settles such a request.
+//! A record that cannot be written in an outage is written when the server is back.
 //!
 //! A request that has begun is executed to its end even if its client disconnects or its lease is lost, so that the
 //! response is there when the client repeats the request. The status, the selected headers, the body and its trailers
@@ -38,6 +39,7 @@ mod outcome;
 mod read_body;
 mod record;
 mod retry_statuses;
+mod status;
 #[cfg(test)]
 mod tests;
 
@@ -47,6 +49,7 @@ pub use fingerprint::{ExecutionMark, Fingerprint, KeyScope};
 pub use layer::{IdempotencyLayer, IdempotencyService};
 pub use outcome::RequestOutcome;
 pub use record::StoredResponse;
+pub use status::{RequestRun, RequestStatus};
 
 #[doc(hidden)]
 pub use crate::deprecated::idempotency::*;

@@ -132,7 +132,10 @@ impl<R: RecordValue> RecordCall<R> {
     }
 
     /// Changes the record under its lock, and returns the record from before. `change` gets a copy of an existing record.
-    pub(super) async fn edit<G: DriverGuard>(
+    ///
+    /// # Errors
+    /// The error of `change`, of the acquire, or of a read or the write.
+    pub async fn edit<G: DriverGuard>(
         mut self,
         expiry: Expiry,
         change: impl FnOnce(R) -> Result<Option<R>, Error>,

@@ -1,0 +1,87 @@
+//! Unfinished idempotent requests, as an operator finds and settles them.
+
+use serde_json::{Value, json};
+use tairlock_tests::server::Server;
+
+use crate::fixtures::{Cli, server};
+
+const RUN: &str = "0123456789abcdef";
+
+fn store(server: &Server, key: &str, state: &str) {
+    let record = format!("{{\"fingerprint\":\"f\",\"run\":\"{RUN}\",\"state\":\"{state}\"}}\n");
+    let mut command = redis::cmd("HSET");
+    command
+        .arg(key)
+        .arg(&["version", "1", "value", &record])
+        .exec(&mut server.cli())
+        .expect("HSET");
+}
+
+fn states(cli: &Cli, arguments: &[&str]) -> Value {
+    let records = cli.output(&[arguments, &["--json"]].concat()).json();
+    records.iter().map(|it| json!([it["key"], it["once"]["state"]])).collect()
+}
+
+#[test]
+fn unfinished_requests_are_listed_and_found_by_scope_and_key() {
+    let (server, cli) = server();
+    for key in ["idempotency:a%3Ab:k", "idempotency:%_:old", "idempotency:plain"] {
+        store(&server, &format!("shop:{key}"), "begun");
+    }
+    store(&server, "shop:idempotency:done", "not-kept");
+    // A lock and a value of the program, under keys that look like those of records.
+    let _lock = cli.hold(&["shop:idempotency:lock"]);
+    let value = ["shop:idempotency:value", "version", "1", "value", "7"];
+    redis::cmd("HSET").arg(&value).exec(&mut server.cli()).expect("HSET");
+    let states = |arguments: &[&str]| states(&cli, &[arguments, &["--prefix", "shop:"]].concat());
+    let [scoped, old, plain] =
+        ["a%3Ab:k", "%_:old", "plain"].map(|key| json!([format!("idempotency:{key}"), "unknown"]));
+    assert_eq!(states(&["ls", "--unknown"]), json!([old, scoped, plain]));
+    assert_eq!(states(&["ls", "--unknown", "*:k"]), json!([scoped]));
+    assert_eq!(states(&["ls", "--unknown", "payment:*"]), json!([]));
+    assert_eq!(states(&["inspect", "--scope", "a:b", "k"]), json!([scoped]));
+    assert_eq!(states(&["inspect", "idempotency:plain"]), json!([plain]));
+    assert_eq!(
+        states(&["inspect", "--request", "old", "done", "k"]),
+        json!([old, ["idempotency:done", "done"], ["idempotency:k", null]])
+    );
+    assert_eq!(cli.output(&["inspect", "shop:idempotency:lock", "--json"]).json()[0]["held"], true);
+}
+
+#[test]
+fn only_an_unfinished_request_is_settled() {
+    let (server, cli) = server();
+    store(&server, "idempotency:ada:paid", "begun");
+    store(&server, "idempotency:ada:unpaid", "begun");
+    let resolve = ["resolve", "--scope", "ada", "paid", "{}"];
+    for (wrong, code, hint) in [
+        (&[][..], 125, "--status 201"),
+        (&["--status", "99"], 125, "200..600"),
+        (&["--status", "201", "--header", "a b: c"], 125, "\"a b\" is not valid"),
+        (&["--status", "201", "--run", "00000000000000a1"], 1, RUN),
+    ] {
+        let refused = cli.output(&[&resolve, wrong].concat());
+        assert!(refused.code == Some(code) && refused.stderr.contains(hint), "{refused:?}");
+    }
+    let no_request = cli.output(&["resolve", "paid", "{}", "--status", "201"]);
+    assert!(
+        no_request.code == Some(125) && no_request.stderr.contains("--scope"),
+        "{no_request:?}"
+    );
+    let right =
+        [&resolve[..], &["--status", "201", "--header", "Location: /7", "--run", RUN]].concat();
+    assert_eq!([cli.output(&right).code, cli.output(&right).code], [Some(0), Some(1)]);
+    let stored: String = redis::cmd("HGET")
+        .arg(&["idempotency:ada:paid", "value"])
+        .query(&mut server.cli())
+        .expect("HGET");
+    let headers =
+        r#""status":201,"headers":[["location","/7"],["content-type","application/json"]]}"#;
+    assert!(stored.ends_with(&format!("{headers}\n{{}}")), "{stored}");
+
+    let forgotten =
+        cli.output(&["forget", "idempotency:ada:paid", "idempotency:ada:unpaid", "--json"]).json();
+    assert_eq!([&forgotten[0]["forgotten"], &forgotten[1]["forgotten"]], [false, true]);
+    let left = states(&cli, &["inspect", "--scope", "ada", "paid", "unpaid"]);
+    assert_eq!(left, json!([["idempotency:ada:paid", "done"], ["idempotency:ada:unpaid", null]]));
+}

@@ -1,0 +1,80 @@
+//! Tests of finding and settling an unfinished request from code.
+
+use tairlock::{Client, Codec, Error};
+use tairlock_tower::idempotency::{RequestRun, RequestStatus, StoredResponse};
+
+use crate::{fixtures::Probe, http_client::post, services::FRAMEWORKS, with_timeout};
+
+async fn unknown(probe: &Probe, scope: Option<&str>, key: &str) -> RequestRun {
+    match probe.idempotency.status(scope, key).await.expect("in memory") {
+        RequestStatus::Unknown { run, .. } => run,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn receipt() -> StoredResponse {
+    let mut response = StoredResponse::new(201, "receipt".into());
+    response.push("location", b"/things/7");
+    response
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_examined_run_is_settled() {
+    for framework in FRAMEWORKS {
+        let probe = Probe::new(Client::in_memory());
+        let (service, idempotency) = (framework.serve(&probe).await, &probe.idempotency);
+        let headers = [("idempotency-key", "\"a:1\""), ("x-account", "ada:eu")];
+        let send = async |body| with_timeout(post(service.addr, "/once", &headers, body)).await;
+        let status = async || idempotency.status(Some("ada:eu"), "a:1").await.expect("in memory");
+        assert_eq!(status().await, RequestStatus::Missing);
+        probe.close_gate();
+        let look = async {
+            probe.started().await;
+            let running = status().await;
+            probe.open_gate();
+            running
+        };
+        assert_eq!(tokio::join!(send("fail"), with_timeout(look)).1, RequestStatus::Running);
+
+        // The lock of a retry does not hide the outcome.
+        let retry = probe.locks.lock("idempotency:ada%3Aeu:a%3A1:lock").acquire().await;
+        let first = unknown(&probe, Some("ada:eu"), "\"a:1\"").await;
+        assert!(retry.expect("it is free").release().await.expect("in memory").was_held());
+        assert!(idempotency.forget_run(&first).await.unwrap());
+        assert_eq!((send("fail").await.status, probe.starts()), (500, 2), "{framework:?}");
+        assert!(!idempotency.forget_run(&first).await.unwrap());
+        assert!(!idempotency.resolve_run(&first, receipt()).await.unwrap());
+        assert_eq!(send("fail").await.kind_or_body(), "unfinished");
+
+        let second = unknown(&probe, Some("ada:eu"), "a:1").await;
+        let mut framed = receipt();
+        framed.push("Content-Length", b"1");
+        for wrong in [StoredResponse::new(99, "".into()), framed] {
+            let refused = idempotency.resolve_run(&second, wrong).await;
+            assert!(matches!(refused, Err(Error::Encode { .. })), "{refused:?}");
+        }
+        assert!(idempotency.resolve_run(&second, receipt()).await.unwrap());
+        assert!(!idempotency.forget_run(&second).await.unwrap());
+        assert!(
+            matches!(status().await, RequestStatus::Done { response, .. } if response == Some(receipt()))
+        );
+        let replay = send("fail").await;
+        assert_eq!(
+            (replay.status, &*replay.body, replay.header("location")),
+            (201, "receipt", Some("/things/7"))
+        );
+        assert_eq!((send("other").await.status, probe.starts()), (422, 2));
+    }
+}
+
+#[tokio::test]
+async fn request_is_found_under_the_key_of_release_0_1_0() {
+    let probe = Probe::new(Client::in_memory());
+    let record = probe.locks.versioned_with("idempotency:%_:a", Codec::BYTES);
+    let begun = b"{\"fingerprint\":\"f\",\"run\":\"0123456789abcdef\",\"state\":\"begun\"}\n";
+    record.overwrite(&begun.to_vec()).await.expect("in memory");
+    let run = unknown(&probe, None, "a").await;
+    assert_eq!(run.id(), "0123456789abcdef");
+    assert!(probe.idempotency.forget_run(&run).await.unwrap());
+    assert!(record.read().await.expect("in memory").is_none());
+}
