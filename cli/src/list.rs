@@ -223,7 +223,7 @@ async fn find(
     let start = if matches!(wanted, Wanted::Requests) { request::PREFIX.as_bytes() } else { b"" };
     // The default pattern would have the server send every key that it has.
     let pattern =
-        [&literal(prefix), if typed == b"*" { start } else { b"" }, typed, suffix].concat();
+        [&literal(prefix)[..], if typed == b"*" { start } else { b"" }, typed, suffix].concat();
     let mut found = BTreeSet::new();
     for mut node in Deployment::new(target)?.connect_nodes(target).await? {
         let mut cursor = SCAN_START;
