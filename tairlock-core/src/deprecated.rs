@@ -10,10 +10,6 @@ use crate::{
     ReleaseOutcome, Ttl, memory::SharedStore, proto::Quorum,
 };
 
-/// Makes the name ambiguous. rustc's messages would otherwise call `DefaultCodec` by it, because it sorts first.
-#[derive(Debug)]
-pub enum Coded {}
-
 /// The old names at the root of a driver.
 pub mod root {
     // A trait has no alias, and a deprecated re-export does not warn.

@@ -44,7 +44,20 @@ impl Time {
 
 /// Whether `expr` is a constant, a variable or a field whose name ends in a unit other than seconds.
 fn names_other_unit(expr: &Expr) -> bool {
-    const UNITS: &str = "ns nanos us micros ms msec millis milliseconds mins minutes hours days";
+    const UNITS: [&str; 12] = [
+        "ns",
+        "nanos",
+        "us",
+        "micros",
+        "ms",
+        "msec",
+        "millis",
+        "milliseconds",
+        "mins",
+        "minutes",
+        "hours",
+        "days",
+    ];
     let name = match expr {
         Expr::Group(group) => return names_other_unit(&group.expr),
         Expr::Path(path) => path.path.segments.last().map(|last| last.ident.to_string()),
@@ -53,7 +66,7 @@ fn names_other_unit(expr: &Expr) -> bool {
         _ => None,
     };
     let name = name.unwrap_or_default().to_lowercase();
-    UNITS.split(' ').any(|unit| name.rsplit('_').next() == Some(unit))
+    name.rsplit('_').next().is_some_and(|last| UNITS.contains(&last))
 }
 
 /// `name`: a setter.

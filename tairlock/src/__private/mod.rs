@@ -22,7 +22,7 @@ pub use std;
 
 pub use tairlock_core::{
     key::builder::KeyBuilder,
-    lease::Lease,
+    lease::{Lease, holder::holder_token},
     macro_support::{
         failure::{or_else, outcome, skip, skip_or_else},
         key::{constant_key, constant_keys, key},

@@ -2,7 +2,6 @@
 
 pub use tairlock_core::{
     driver::once::{Admitted, LockedRecord, RecordCall},
-    lease::holder::holder_token,
     macro_support::run_once::{run_or_else, run_outcome},
     scope::effects::begin_work,
 };

@@ -48,7 +48,7 @@ impl Site {
         let temporary = temporary.map(|name| format!("{name}_temp_path {at}/{name};")).concat();
         // Under root, nginx needs a user that exists. Under anyone else, it ignores that line.
         let configuration = format!(
-            "user root; daemon off; master_process off; pid {at}/pid; events {{}}
+            "user root; daemon off; master_process off; error_log stderr crit; pid {at}/pid; events {{}}
             http {{
                 {temporary}
                 log_format attempts '$http_idempotency_key $status';
