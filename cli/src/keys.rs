@@ -35,8 +35,9 @@ pub(crate) async fn look_up<T>(
 /// Reports the likely mistakes in a key at which `command` has found nothing.
 pub(crate) fn explain_missing(command: &str, key: &[u8], prefix: &str) {
     if key.contains(&b'*') {
+        let records = if matches!(command, "forget" | "resolve") { " --once" } else { "" };
         report(&format!(
-            "`{command}` takes keys, and no patterns; `tairlock ls PATTERN` lists the keys"
+            "`{command}` takes keys, and no patterns; `tairlock ls{records} PATTERN` lists the keys"
         ));
     }
     if let Some(work) = key.strip_suffix(RECORD_SUFFIX).filter(|_| command != "get") {

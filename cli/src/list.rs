@@ -151,7 +151,15 @@ async fn list_records(
     }
     print(&OnceSummary::table(&records).to_string())?;
     if keys.is_empty() && requests.is_empty() {
-        explain_prefix(arguments.pattern.as_encoded_bytes(), &target.prefix);
+        let pattern = arguments.pattern.as_encoded_bytes();
+        // An empty table reads as "nothing is unknown".
+        if !pattern.contains(&b'*') {
+            report(&format!(
+                "a pattern must match the whole key; did you mean '{}*'?",
+                shown(pattern)
+            ));
+        }
+        explain_prefix(pattern, &target.prefix);
     }
     Ok(())
 }

@@ -329,7 +329,7 @@ pub(crate) struct ReleaseArguments {
 }
 
 /// Parses the id of a run.
-fn run_id(text: &str) -> Result<String, &'static str> {
+pub(crate) fn run_id(text: &str) -> Result<String, &'static str> {
     let id = text.trim().to_ascii_lowercase();
     let is_id = id.len() == 16 && id.bytes().all(|digit| digit.is_ascii_hexdigit());
     is_id.then_some(id).ok_or("the id of a run has 16 hexadecimal digits; `tairlock ls --unknown` shows it in the column RUN")

@@ -1,13 +1,13 @@
 //! `tairlock forget`: lets work that runs once run again.
 
-use std::process::ExitCode;
+use std::{ffi::OsString, process::ExitCode};
 
 use serde::Serialize;
 use tairlock::{Client, Codec};
 
-use super::{Found, explain_other_run, report_in_progress, request::Request, settle};
+use super::{Found, explain_other_run, read, report_in_progress, request::Request, settle};
 use crate::{
-    arguments::{ForgetArguments, TargetArguments},
+    arguments::{ForgetArguments, TargetArguments, run_id},
     deployment::connect,
     exit_code,
     keys::{explain_missing, look_up},
@@ -48,6 +48,7 @@ async fn forget_each(
     json: bool,
 ) -> anyhow::Result<ExitCode> {
     let id = arguments.run.as_deref();
+    check_no_key_is_an_id(client, &arguments.keys).await?;
     let forget = async |key: &[u8]| {
         let work = client.once_with(key, Codec::BYTES).wait(arguments.wait);
         if arguments.unknown || id.is_some() {
@@ -89,4 +90,19 @@ async fn forget_each(
         }
     }
     Ok(code)
+}
+
+/// Refuses `forget KEY ID`. Without `--run` in front of the id, that would remove whichever record the key has, even a success.
+async fn check_no_key_is_an_id(client: &Client, keys: &[OsString]) -> anyhow::Result<()> {
+    let ids: Vec<_> =
+        keys.iter().filter_map(|key| key.to_str().filter(|it| run_id(it).is_ok())).collect();
+    // Keys that all have this form are a program's own.
+    for id in ids.iter().filter(|_| ids.len() < keys.len()) {
+        let is_key = read(client, id.as_bytes()).await?.is_some();
+        anyhow::ensure!(
+            is_key,
+            "{id} has no record, and looks like the id of a run; write --run in front of it"
+        );
+    }
+    Ok(())
 }

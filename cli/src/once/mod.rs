@@ -64,8 +64,8 @@ async fn settle(
 fn report_in_progress(key: &[u8], error: Error, json: bool) -> Result<ExitCode, Error> {
     let (state, code) = match error {
         Error::OutcomeUnknown { .. } => (
-            "was still in progress, and has left its outcome unknown; find out what that run did, and pass its id from \
-             `tairlock ls --unknown` as --run",
+            "was still in progress, and has ended with an unknown outcome since; find out what it had done by then, and \
+             repeat the command with its id from `tairlock ls --unknown` as --run",
             exit_code::UNKNOWN,
         ),
         _ if error.is_busy() => {

@@ -5,6 +5,7 @@ use std::{fs, process::ExitCode};
 use anyhow::{Context as _, bail};
 use serde::{Serialize, de::IgnoredAny};
 use tairlock::{Codec, Expiry, Once};
+use tairlock_core::once::DEFAULT_KEEP;
 
 use super::{explain_other_run, report_in_progress, request::Request, settle};
 use crate::{
@@ -12,7 +13,7 @@ use crate::{
     deployment::connect,
     exit_code,
     keys::{explain_missing, look_up},
-    output::{OnceSummary, key_field, print, print_json, shown},
+    output::{OnceSummary, duration, key_field, print, print_json, report, shown},
 };
 
 /// What became of a key, as JSON.
@@ -31,6 +32,12 @@ pub(crate) async fn resolve(
     json: bool,
 ) -> anyhow::Result<ExitCode> {
     let result = result(arguments)?;
+    if let Some(keep) = arguments.keep.filter(|keep| *keep < DEFAULT_KEEP) {
+        report(&format!(
+            "--keep stores the result for {}, after which the work runs again",
+            duration(keep)
+        ));
+    }
     let client = connect(target).await?;
     if let Some(request) = Request::find(&client, &arguments.request, &arguments.key).await? {
         let code = request.resolve(arguments, result, json).await;

@@ -222,12 +222,19 @@ fn named_run_is_the_only_one_that_is_settled() {
         let refused = cli.output(late);
         assert!(refused.code == Some(1) && refused.stderr.contains(retry), "{refused:?}");
     }
-    for wrong in
-        [&["forget", "order", "--run", "a1"][..], &["forget", "order", "b", "--run", retry]]
-    {
+    for wrong in [
+        &["forget", "order", "--run", "a1"][..],
+        &["forget", "order", forget[3]],
+        &["forget", "order", "b", "--run", retry],
+    ] {
         assert_eq!(cli.output(wrong).code, Some(125));
     }
-    assert_eq!(cli.output(&["resolve", "order", "\"ch_1\"", "--run", retry]).code, Some(0));
+    assert!(cli.output(&["ls", "--unknown", "ord"]).stderr.contains("did you mean 'ord*'"));
+    let resolved = cli.output(&["resolve", "order", "\"ch_1\"", "--run", retry, "--keep", "7h"]);
+    assert!(
+        resolved.code == Some(0) && resolved.stderr.contains("the work runs again"),
+        "{resolved:?}"
+    );
     assert_eq!(pay(&server, "order").expect("the receipt"), "ch_1");
 }
 

@@ -2,7 +2,7 @@
 
 use http::{HeaderName, HeaderValue};
 use tairlock::{
-    __private::{RecordGuard, holder_token},
+    __private::{RecordGuard, gate, holder_token, report},
     Error, Expiry, Key,
 };
 
@@ -78,7 +78,7 @@ impl Idempotency {
     /// # Cancel safety
     /// Dropping the future loses nothing.
     pub async fn status(&self, scope: Option<&str>, key: &str) -> Result<RequestStatus, Error> {
-        self.status_at(&self.find_record(scope, key).await?).await
+        gate(async { self.status_at(&self.find_record(scope, key).await?).await }).await
     }
 
     /// Stores `response` for `run`, whose work you have found done. Every retry then gets it, for [`expire_after`](Self::expire_after).
@@ -95,7 +95,7 @@ impl Idempotency {
         run: &RequestRun,
         response: StoredResponse,
     ) -> Result<bool, Error> {
-        self.settle(run, Some(response), self.config.expire_after.into()).await
+        report(self.settle(run, Some(response), self.config.expire_after.into()).await)
     }
 
     /// Removes the record of `run`, which you have found to have done nothing. The next request with its key is executed.
@@ -110,7 +110,7 @@ impl Idempotency {
     /// # Cancel safety
     /// If the future is dropped, the record may be removed or not.
     pub async fn forget_run(&self, run: &RequestRun) -> Result<bool, Error> {
-        self.settle(run, None, Expiry::Keep).await
+        report(self.settle(run, None, Expiry::Keep).await)
     }
 
     /// Returns the key of the record that decides about a request: a former key, if only that has one.

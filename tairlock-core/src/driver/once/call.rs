@@ -185,7 +185,8 @@ impl OnceCall<'_> {
     pub fn decode<T>(&self, codec: Codec<T>, result: &[u8]) -> Result<T, Error> {
         codec.decode(&self.lock.key, result).map_err(|mut error| {
             if let Error::Decode { reason, .. } = &mut error {
-                reason.push_str(" (the work is done: after `forget`, it would run a second time)");
+                reason.push_str(" (the work is done: after `forget`, it would run a second time; the manual's \"Correcting a result\" \
+                     repairs a wrong `resolve`)");
             }
             error
         })
