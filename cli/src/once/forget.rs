@@ -5,7 +5,7 @@ use std::{ffi::OsString, process::ExitCode};
 use serde::Serialize;
 use tairlock::{Client, Codec};
 
-use super::{Found, explain_other_run, read, report_in_progress, request::Request, settle};
+use super::{Found, explain_other_run, look, read, report_in_progress, request::Request, settle};
 use crate::{
     arguments::{ForgetArguments, TargetArguments, run_id},
     deployment::connect,
@@ -49,22 +49,33 @@ async fn forget_each(
 ) -> anyhow::Result<ExitCode> {
     let id = arguments.run.as_deref();
     check_no_key_is_an_id(client, &arguments.keys).await?;
-    let forget = async |key: &[u8]| {
-        let work = client.once_with(key, Codec::BYTES).wait(arguments.wait);
-        if arguments.unknown || id.is_some() {
-            return settle(&work, id, None).await;
-        }
-        let found = work.forget_if(|_| true).await?;
+    // All keys are looked at first. Otherwise a run that is in progress now could end during the wait for an earlier key, and
+    // pass for one that the operator has examined.
+    let mut seen = Vec::new();
+    for typed in &arguments.keys {
+        let request = Request::find(client, &arguments.request, typed).await?;
+        let is_settled = request.is_none() && (arguments.unknown || id.is_some());
+        seen.push((request, if is_settled { Some(look(client, typed).await) } else { None }));
+    }
+    let work = |key: &[u8]| client.once_with(key, Codec::BYTES).wait(arguments.wait);
+    let remove = async |key: &[u8]| {
+        let found = work(key).forget_if(|_| true).await?;
         Ok(found.map(|bytes| Found { once: OnceSummary::of_locked(key, &bytes), is_changed: true }))
     };
     let mut code = ExitCode::SUCCESS;
-    for typed in &arguments.keys {
-        if let Some(request) = Request::find(client, &arguments.request, typed).await? {
-            let own = request.forget(arguments, json).await?;
-            code = if own == ExitCode::SUCCESS { code } else { own };
-            continue;
-        }
-        let (key, found) = look_up(typed, &forget).await;
+    for (typed, seen) in arguments.keys.iter().zip(seen) {
+        let (key, found) = match seen {
+            (Some(request), _) => {
+                let own = request.forget(arguments, json).await?;
+                code = if own == ExitCode::SUCCESS { code } else { own };
+                continue;
+            }
+            (None, Some((key, status))) => {
+                let found = settle(&work(&key), status, id, None).await;
+                (key, found)
+            }
+            (None, None) => look_up(typed, &remove).await,
+        };
         let found = match found {
             Ok(found) => found,
             Err(error) => {

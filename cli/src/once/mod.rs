@@ -4,12 +4,13 @@ mod forget;
 pub(crate) mod request;
 mod resolve;
 
-use std::process::ExitCode;
+use std::{ffi::OsStr, process::ExitCode};
 
-use tairlock::{Client, Codec, Error, Once, OnceStatus};
+use tairlock::{Client, Codec, Error, Once, OnceRun, OnceStatus};
 
 use crate::{
     exit_code,
+    keys::look_up,
     output::{OnceSummary, report, report_error, shown},
 };
 pub(crate) use forget::forget;
@@ -20,7 +21,9 @@ pub(crate) async fn read(client: &Client, key: &[u8]) -> Result<Option<OnceSumma
     summary(client.once_with(key, Codec::BYTES).status().await)
 }
 
-fn summary(status: Result<OnceStatus<Vec<u8>>, Error>) -> Result<Option<OnceSummary>, Error> {
+type Status = Result<OnceStatus<Vec<u8>>, Error>;
+
+fn summary(status: Status) -> Result<Option<OnceSummary>, Error> {
     match status {
         Err(Error::Decode { .. }) => Ok(Some(OnceSummary::unreadable())),
         status => Ok(OnceSummary::of_status(&status?)),
@@ -33,28 +36,44 @@ struct Found {
     is_changed: bool,
 }
 
-/// Gives an unknown outcome its `result`, or removes it if there is none. With an `id`, only the outcome of that run.
+/// Returns the key that `typed` names, and the state of its work.
+async fn look(client: &Client, typed: &OsStr) -> (Vec<u8>, Status) {
+    let status = async |key: &[u8]| {
+        let status = client.once_with(key, Codec::BYTES).status().await?;
+        Ok((status != OnceStatus::Missing).then_some(status))
+    };
+    let (key, status) = look_up(typed, status).await;
+    (key, status.map(|status| status.unwrap_or(OnceStatus::Missing)))
+}
+
+/// Gives the outcome that was `seen` unknown its `result`, or removes it if there is none. With an `id`, only that of this run.
 async fn settle(
     work: &Once<Vec<u8>>,
+    mut seen: Status,
     id: Option<&str>,
     result: Option<&Vec<u8>>,
 ) -> Result<Option<Found>, Error> {
-    let mut status = work.status().await;
     let mut is_changed = false;
-    if let Ok(OnceStatus::Unknown { run, .. } | OnceStatus::Running { run, .. }) = &status {
-        is_changed = match (id, result) {
-            (Some(id), _) if run.id().as_deref() != Some(id) => false,
-            (Some(_), Some(result)) => work.resolve_run(run, result).await?,
-            (Some(_), None) => work.forget_run(run).await?,
-            (None, Some(result)) => work.resolve(result).await?,
-            (None, None) => work.forget_unknown().await?,
+    if let Ok(OnceStatus::Unknown { run, .. } | OnceStatus::Running { run, .. }) = &seen
+        && id.is_none_or(|id| run.id().as_deref() == Some(id))
+    {
+        // The library waits for a run that was in progress, and refuses it if its outcome is then unknown.
+        is_changed = match result {
+            Some(result) => work.resolve_run(run, result).await?,
+            None => work.forget_run(run).await?,
         };
         if !is_changed {
-            // A run may have ended during the wait for its lock.
-            status = work.status().await;
+            seen = work.status().await;
+            // A later run has taken its place. No run is named, so the library refuses whichever is unknown.
+            if id.is_none()
+                && matches!(seen, Ok(OnceStatus::Unknown { .. } | OnceStatus::Running { .. }))
+            {
+                work.forget_run(&OnceRun::default()).await?;
+                seen = work.status().await;
+            }
         }
     }
-    Ok(summary(status)?.map(|once| Found { once, is_changed }))
+    Ok(summary(seen)?.map(|once| Found { once, is_changed }))
 }
 
 /// Reports that a record was left as it is because of a run in progress, and returns the exit code.

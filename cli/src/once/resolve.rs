@@ -7,12 +7,12 @@ use serde::{Serialize, de::IgnoredAny};
 use tairlock::{Codec, Expiry, Once};
 use tairlock_core::once::DEFAULT_KEEP;
 
-use super::{explain_other_run, report_in_progress, request::Request, settle};
+use super::{explain_other_run, look, report_in_progress, request::Request, settle};
 use crate::{
     arguments::{ResolveArguments, TargetArguments},
     deployment::connect,
     exit_code,
-    keys::{explain_missing, look_up},
+    keys::explain_missing,
     output::{OnceSummary, duration, key_field, print, print_json, report, shown},
 };
 
@@ -51,11 +51,9 @@ pub(crate) async fn resolve(
     );
     let (id, keep) =
         (arguments.run.as_deref(), arguments.keep.map(|keep| keep.min(Expiry::LONGEST)));
-    let resolve = async |key: &[u8]| {
-        let work = client.once_with(key, Codec::BYTES).wait(arguments.wait);
-        settle(&keep.into_iter().fold(work, Once::keep), id, Some(&result)).await
-    };
-    let (key, found) = look_up(&arguments.key, resolve).await;
+    let (key, seen) = look(&client, &arguments.key).await;
+    let work = client.once_with(&key, Codec::BYTES).wait(arguments.wait);
+    let found = settle(&keep.into_iter().fold(work, Once::keep), seen, id, Some(&result)).await;
     client.close().await;
     let found = match found {
         Ok(found) => found,

@@ -258,3 +258,26 @@ fn run_that_ends_unknown_during_the_wait_is_refused() {
         assert_eq!(states(&cli, &["inspect", "order"]), json!([["order", "unknown"]]));
     }
 }
+
+/// While `forget` waited for the first key, the run of the second one ended, and was taken for one that had been examined.
+#[test]
+fn run_that_ends_during_the_wait_for_another_key_is_refused() {
+    let (server, cli) = server();
+    for key in ["a", "b"] {
+        store(&server, key, "begun 01\n");
+        redis::cmd("SET").arg(&[key, "holder", "EX", "3600"]).exec(&mut server.cli()).expect("SET");
+    }
+    let refused = std::thread::scope(|scope| {
+        let waiting =
+            scope.spawn(|| cli.output(&["forget", "--unknown", "--wait", "1h", "a", "b"]));
+        wait_until("the command waits", || {
+            cli.output(&["inspect", "a", "--json"]).json()[0]["waiters"] != json!(0)
+        });
+        for key in ["b", "a"] {
+            assert_eq!(cli.output(&["release", "--force", key]).code, Some(0));
+        }
+        waiting.join().expect("its output")
+    });
+    assert_eq!(refused.code, Some(122), "{refused:?}");
+    assert_eq!(states(&cli, &["ls", "--once"]), json!([["a", "unknown"], ["b", "unknown"]]));
+}

@@ -75,7 +75,13 @@ fn update_own_run<T>(change: impl FnOnce(&mut Effects) -> T) -> Option<T> {
 /// Returns the leases of the runs that are being polled, the innermost first.
 fn runs() -> Vec<Lease> {
     let mut runs = Vec::new();
-    for_each_held(|lease| runs.extend(lease.with_effects(|it| it.is_run).then(|| lease.clone())));
+    for_each_held(|lease| {
+        if lease.with_effects(|effects| effects.is_run) {
+            // A reentrant lock enters the lease of an outer run again, and that run must not pass for the innermost one.
+            runs.retain(|inner: &Lease| inner.token() != lease.token());
+            runs.push(lease.clone());
+        }
+    });
     runs
 }
 
@@ -104,6 +110,34 @@ impl OpenWrite {
                 effects.has_committed |= is_committed;
             });
         }
+    }
+}
+
+/// The result of a function under a lock, which its caller gets after the release. A drop before that counts as a failed call.
+///
+/// A debit commits under a lock, and a timeout drops the call during the release. The body around it has never seen the debit
+/// succeed, and returns an error.
+#[derive(Debug)]
+pub struct WithheldResult {
+    runs: Vec<Lease>,
+}
+
+impl WithheldResult {
+    /// Begins the wait for the release.
+    #[must_use]
+    pub fn begin() -> Self {
+        Self { runs: runs() }
+    }
+
+    /// Reports that the caller is getting the result.
+    pub fn deliver(mut self) {
+        self.runs.clear();
+    }
+}
+
+impl Drop for WithheldResult {
+    fn drop(&mut self) {
+        self.runs.iter().for_each(|run| run.with_effects(|effects| effects.has_failed_call = true));
     }
 }
 

@@ -18,7 +18,7 @@ use tairlock_core::{
 use self::guard::LockGuard;
 use crate::{
     ConfigError, Error,
-    driver::{ClientCore, complete, gate},
+    driver::{ClientCore, complete, gate, report},
 };
 
 /// A lock that can be acquired: its key and its options.
@@ -62,9 +62,11 @@ impl Lock {
     /// - [`Error::Config`]: the key or an option is invalid, and nothing was sent.
     /// - [`Error::Closed`]: the client was closed ([`Client::close`](crate::Client::close)).
     pub fn acquire(&self) -> Result<LockGuard, Error> {
-        gate(|| {
-            let (inner, options) = self.validate()?;
-            complete(&inner.state.clock, acquire(inner, options)).map(LockGuard)
+        report(match self.validate() {
+            Ok((inner, options)) => {
+                complete(&inner.state.clock, acquire(inner, options)).map(LockGuard)
+            }
+            Err(error) => Err(error),
         })
     }
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use pin_project_lite::pin_project;
-use tairlock_core::macro_support::failure::FailurePolicy;
+use tairlock_core::{macro_support::failure::FailurePolicy, scope::effects::WithheldResult};
 
 use super::{
     erased::{BoxedLocks, erase},
@@ -79,7 +79,7 @@ pin_project! {
         // In this order: the body is dropped before the locks.
         Acquiring { body: F, locks: BoxedLocks<V>, policy: FailurePolicy<T, O> },
         Running { #[pin] body: Fut, locks: BoxedLocks<V>, policy: FailurePolicy<T, O> },
-        Releasing { output: T, locks: BoxedLocks<V>, policy: FailurePolicy<T, O>, is_final: bool },
+        Releasing { output: T, locks: BoxedLocks<V>, policy: FailurePolicy<T, O>, is_final: bool, withheld: WithheldResult },
         Finished,
     }
 }
@@ -154,7 +154,8 @@ where
                     else {
                         unreachable!("{UNCHANGED}")
                     };
-                    self.set(Self::Releasing { output, locks, policy, is_final });
+                    let withheld = WithheldResult::begin();
+                    self.set(Self::Releasing { output, locks, policy, is_final, withheld });
                 }
                 HoldView::Releasing { locks, policy, is_final, .. } => {
                     let lost = match locks.as_mut().poll_release(cx) {
@@ -162,11 +163,12 @@ where
                         Poll::Pending if *is_final && policy.is_cancelled() => None,
                         Poll::Pending => return Poll::Pending,
                     };
-                    let HoldTaken::Releasing { output, policy, .. } =
+                    let HoldTaken::Releasing { output, policy, withheld, .. } =
                         self.as_mut().project_replace(Self::Finished)
                     else {
                         unreachable!("{UNCHANGED}")
                     };
+                    withheld.deliver();
                     return Poll::Ready(match lost {
                         Some(error) => policy.lease_lost(output, error),
                         None => output,

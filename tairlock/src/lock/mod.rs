@@ -17,7 +17,7 @@ use tairlock_core::{
 use self::guard::LockGuard;
 use crate::{
     ConfigError, Error,
-    driver::{ClientCore, complete, gate},
+    driver::{ClientCore, complete, gate, report},
 };
 
 /// A lock that can be acquired: its key and its options.
@@ -65,11 +65,12 @@ impl Lock {
     /// The future can be dropped at any await. A key that it left on the server is released in the background, and
     /// expires with its TTL at the latest.
     pub async fn acquire(&self) -> Result<LockGuard, Error> {
-        gate(async {
-            let (inner, options) = self.validate()?;
-            complete(&inner.state.clock, acquire(inner, options)).await.map(LockGuard)
+        report(match self.validate() {
+            Ok((inner, options)) => {
+                complete(&inner.state.clock, acquire(inner, options)).await.map(LockGuard)
+            }
+            Err(error) => Err(error),
         })
-        .await
     }
 
     /// Acquires the lock if it is free now. `Ok(None)` means that another holder has it.

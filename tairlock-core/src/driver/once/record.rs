@@ -62,7 +62,11 @@ impl<R: RecordValue> Record<R> {
 
     /// Returns another access to the same record, with the same options.
     pub(super) fn reopen(&self) -> Self {
-        Self::new(&self.client, self.request.clone(), self.codec)
+        Self {
+            has_sent_large: self.has_sent_large,
+            timeout: self.timeout,
+            ..Self::new(&self.client, self.request.clone(), self.codec)
+        }
     }
 
     /// Reads the record, and retries transient errors until `deadline`.
@@ -78,7 +82,7 @@ impl<R: RecordValue> Record<R> {
         Err(Error::Closed)
     }
 
-    /// Stores `new` in the place of `old`, and retries transient errors until `deadline` while `is_wanted`. A large record is sent once.
+    /// Stores `new` in the place of `old`, and retries transient errors until `deadline` while `is_wanted`.
     pub(super) async fn replace(
         &mut self,
         (old, new): (Option<&R>, Option<&R>),
@@ -88,7 +92,7 @@ impl<R: RecordValue> Record<R> {
         let mut retries = Retries::until(&self.client, deadline);
         loop {
             match self.try_replace(old, new).await {
-                Err(error) if is_transient(&error) && is_wanted() && !self.has_sent_large => {
+                Err(error) if is_transient(&error) && is_wanted() => {
                     if !retries.pause(&self.client).await {
                         return Err(error);
                     }

@@ -43,7 +43,14 @@ impl<R: RecordValue> UnconfirmedEnd<R> {
     async fn confirm(&mut self, mut last_error: Error) -> Result<(), Error> {
         let client = Arc::clone(&self.record.client);
         let mut retries = Retries::until(&client, client.state.clock.now() + LIMIT);
+        let mut pause = Duration::ZERO;
         while retries.pause_unless_closed(&client, self.ttl).await {
+            // Each attempt reads or writes the whole result, which may fill the new primary for all clients. This allows six.
+            if self.record.has_sent_large {
+                pause += LIMIT / 16;
+                let clock = &client.state.clock;
+                Tracked::new(clock, client.io.sleep_until_on(clock, clock.now() + pause)).await;
+            }
             match self.record.try_confirm(&self.begun, self.end.as_ref()).await {
                 Ok(true) => return Ok(()),
                 Ok(false) => {}

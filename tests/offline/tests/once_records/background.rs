@@ -1,7 +1,7 @@
 //! The background write of a record: what it outlasts, when it ends, and what callers see meanwhile.
 
 use tairlock::{
-    BackendErrorKind, Codec, Confirm, OnceStatus, Operation,
+    BackendErrorKind, Codec, Confirm, Once, OnceStatus, Operation,
     testing::{Fault, TestStore},
 };
 
@@ -115,44 +115,83 @@ async fn unconfirmed_end_restores_no_forgotten_result() {
     assert_eq!(next_caller(&store).await.unwrap(), 99);
 }
 
-/// Stores a result of 1 MiB, whose first copy meets `first`, under the later `faults`. Returns whether it is recorded after a minute.
-async fn store_large(first: Fault, faults: impl IntoIterator<Item = Fault>) -> (TestStore, bool) {
-    let store = TestStore::new();
-    let once = store.client().once_with("k", Codec::BYTES);
+/// Returns a result of 1 MiB, whose writes meet `faults` in their order.
+async fn end_large(
+    store: &TestStore,
+    once: Once<Vec<u8>>,
+    faults: impl IntoIterator<Item = Fault>,
+) {
     let body = async |_| {
-        for fault in [first].into_iter().chain(faults) {
-            store.inject(fault.on(RECORD).during(Operation::Write));
-        }
+        faults
+            .into_iter()
+            .for_each(|fault| store.inject(fault.on(RECORD).during(Operation::Write)));
         Outcome::Ok(vec![7; 1 << 20])
     };
     store.run(once.run(body)).await.unwrap();
+}
+
+fn large(store: &TestStore) -> Once<Vec<u8>> {
+    store.client().once_with("k", Codec::BYTES)
+}
+
+async fn is_done(store: &TestStore) -> bool {
+    matches!(large(store).status().await.unwrap(), OnceStatus::Done { .. })
+}
+
+/// Returns the store a minute after a large result has met `first`, and its further copies `copies`. Small writes pass.
+async fn store_large(first: Fault, copies: impl IntoIterator<Item = Fault>) -> TestStore {
+    let store = TestStore::new();
+    let later = copies.into_iter().flat_map(|copy| [Fault::slow(ms(1)), copy]);
+    end_large(&store, large(&store), [first].into_iter().chain(later)).await;
     store.advance(secs(60)).await;
     store.assert_all_released();
-    let is_done = matches!(once.status().await.unwrap(), OnceStatus::Done { .. });
-    (store, is_done)
+    store
 }
 
 /// It was sent four times a second for a day, and each copy made the server refuse the writes of other clients.
 #[tokio::test]
 async fn large_result_that_a_full_server_refuses_is_given_up() {
     let full = || Fault::refused(BackendErrorKind::OutOfMemory);
-    // The small write before each copy passes.
-    let (store, is_done) =
-        store_large(full(), (0..4).flat_map(|_| [Fault::slow(ms(1)), full()])).await;
-    assert!(!is_done && store.client().once::<u32>("k").resolve(&1).await.unwrap());
+    let store = store_large(full(), (0..4).map(|_| full())).await;
+    assert!(!is_done(&store).await && large(&store).resolve(&vec![1]).await.unwrap());
     assert!(!store.run(store.client().shutdown(secs(1))).await);
     // A server that refuses every write uses up no copy.
-    assert!(store_large(full().times(100), []).await.1);
+    assert!(is_done(&store_large(full().times(100), []).await).await);
 }
 
 #[tokio::test]
 async fn large_result_gets_more_time_on_a_slow_link() {
-    let copies = [Fault::command_lost(), Fault::slow(ms(3_000))];
-    let (store, is_done) = store_large(
-        Fault::command_lost(),
-        copies.into_iter().flat_map(|copy| [Fault::slow(ms(1)), copy]),
+    // The first five copies are those of the caller's own task.
+    let store = store_large(
+        Fault::command_lost().times(5),
+        [Fault::command_lost(), Fault::slow(ms(3_000))],
     )
     .await;
     let last = store.history().into_iter().rfind(|it| it.operation == Operation::Write).unwrap();
-    assert!(is_done && !last.to_string().contains("lost"), "{last}");
+    assert_eq!(last.outcome, tairlock::testing::Outcome::Done);
+    assert!(is_done(&store).await);
+}
+
+#[tokio::test]
+async fn large_result_is_stored_before_the_call_returns_from_a_short_outage() {
+    let store = TestStore::new();
+    end_large(&store, large(&store), [Fault::refused(BackendErrorKind::Unreachable).times(9)])
+        .await;
+    assert!(is_done(&store).await);
+}
+
+#[tokio::test]
+async fn unconfirmed_large_result_does_not_flood_a_full_new_primary() {
+    let store = TestStore::new();
+    store.replicate();
+    let body = async |_| {
+        store.set_replicas(0);
+        Outcome::Ok(vec![7; 1 << 20])
+    };
+    store.run(large(&store).confirm(Confirm::replicas(1)).run(body)).await.unwrap();
+    store.fail_over();
+    store.inject(Fault::refused(BackendErrorKind::OutOfMemory).during(Operation::Write).always());
+    store.advance(secs(600)).await;
+    let full = tairlock::testing::Outcome::Failed(BackendErrorKind::OutOfMemory);
+    assert_eq!(store.history().iter().filter(|it| it.outcome == full).count(), 6);
 }

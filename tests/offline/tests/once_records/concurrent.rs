@@ -87,3 +87,17 @@ async fn write_that_outlives_the_body_leaves_the_outcome_unknown() {
     store.run(once.run(body)).await.unwrap_err();
     assert_unknown(next_caller(&store).await);
 }
+
+#[tokio::test]
+async fn locked_write_that_is_dropped_during_its_release_leaves_the_outcome_unknown() {
+    #[tairlock::distributed_lock(key = "account", using = client)]
+    async fn locked(client: &Client) -> Outcome<()> {
+        write(client, 2).await
+    }
+    let store = TestStore::new();
+    store.inject(Fault::slow(ms(30)).on("account").during(Operation::Release));
+    store.inject(Fault::slow(ms(10)).on("sold out"));
+    let client = store.client();
+    store.run(client.once("k").run(|_| time_out(&client, locked(&client)))).await.unwrap_err();
+    assert_unknown(next_caller(&store).await);
+}

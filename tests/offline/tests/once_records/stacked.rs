@@ -113,3 +113,16 @@ async fn call_that_leaves_the_lock_of_its_caller_is_logged() {
     log.assert(&["goes on without the lock of its caller"]);
     assert_eq!(next_caller(&store).await.unwrap(), 7);
 }
+
+#[tokio::test]
+async fn lower_lock_that_shares_the_lease_of_an_outer_run_hides_no_work() {
+    #[run_once(key = "k", using = client)]
+    #[distributed_lock(key = "outer", reentrant = true, using = client)]
+    async fn inner(client: &Client) -> Outcome {
+        std::future::pending().await
+    }
+    let store = TestStore::new();
+    let client = store.client();
+    cancel(&store, async move { client.once("outer").run(|_| inner(&client)).await }).await;
+    assert_unknown(next_caller(&store).await);
+}

@@ -38,6 +38,8 @@ pub(super) struct Caller {
     pub(super) ledger: Shared,
     pub(super) ttl: Duration,
     pub(super) runs: Vec<Arc<Run>>,
+    /// The calls that the innermost body has seen commit.
+    pub(super) commits: Arc<Mutex<Vec<usize>>>,
 }
 
 /// One run of a body, and what that body has been told.
@@ -46,7 +48,7 @@ pub(super) struct Run {
     work: u32,
     number: u32,
     attempt: OnceAttempt,
-    commits: Mutex<Vec<usize>>,
+    commits: Arc<Mutex<Vec<usize>>>,
     has_failed_call: Mutex<bool>,
 }
 
@@ -102,6 +104,7 @@ impl Caller {
     async fn run(&self, work: u32, attempt: OnceAttempt, body: &Step) -> Outcome {
         let (mut inside, run) = (self.clone(), Arc::new(Run::begin(&self.ledger, work, attempt)));
         inside.runs.push(Arc::clone(&run));
+        inside.commits = Arc::clone(&run.commits);
         run.end(inside.step(body).await)
     }
 
@@ -172,7 +175,14 @@ impl Caller {
             Step::Timeout(limit, part) => {
                 timeout(*limit, self.step(part)).await.unwrap_or(Err(Failed::Own))
             }
-            Step::Locked(part) => locked(self, part).await,
+            Step::Locked(part) => {
+                // If the function is dropped during its release, the enclosing body never learns of these commits.
+                let inside = Caller { commits: Arc::default(), ..self.clone() };
+                let mut told = Told { from: &inside, to: self, is_withheld: false };
+                let outcome = locked(&inside, part, &mut told.is_withheld).await;
+                told.is_withheld = false;
+                outcome
+            }
             Step::Once(work) => self.ask(work).await.map(drop),
         }
     }
@@ -187,7 +197,7 @@ impl Caller {
         let call = self.ledger.with(|it| it.begin_call(run.work, step));
         let result = write(call).await;
         self.ledger.with(|it| it.end_call(call, Answer::of(&result)));
-        run.commits.lock().unwrap().extend(result.is_ok().then_some(call));
+        self.commits.lock().unwrap().extend(result.is_ok().then_some(call));
         Ok(result?)
     }
 
@@ -197,8 +207,25 @@ impl Caller {
 }
 
 #[distributed_lock(key = "stock", wait = "100ms", ttl = it.ttl, reentrant = true, using = it.client)]
-async fn locked(it: &Caller, step: &Step) -> Outcome<()> {
-    it.step(step).await
+async fn locked(it: &Caller, step: &Step, has_ended: &mut bool) -> Outcome<()> {
+    let outcome = it.step(step).await;
+    *has_ended = true;
+    outcome
+}
+
+/// Passes the commits that a locked body has seen on to the body around it, unless the lock has withheld its result.
+struct Told<'a> {
+    from: &'a Caller,
+    to: &'a Caller,
+    is_withheld: bool,
+}
+
+impl Drop for Told<'_> {
+    fn drop(&mut self) {
+        if !self.is_withheld {
+            self.to.commits.lock().unwrap().append(&mut self.from.commits.lock().unwrap());
+        }
+    }
 }
 
 #[run_once(key = "{id}", ttl = it.ttl, on_cancel = finish, attempt = attempt, using = it.client)]

@@ -42,7 +42,13 @@ async fn run(program: Program, is_traced: bool) -> Result<(), String> {
     let name = |machine: usize| format!("machine {machine}");
     let machines: Vec<_> = (0..MACHINES)
         .map(|at| Machine::new(&name(at)).client)
-        .map(|client| Caller { client, ledger: ledger.clone(), ttl, runs: Vec::new() })
+        .map(|client| Caller {
+            client,
+            ledger: ledger.clone(),
+            ttl,
+            runs: Vec::new(),
+            commits: Default::default(),
+        })
         .collect();
     let mut start = |task: std::pin::Pin<Box<dyn Future<Output = ()>>>| tasks.push(spawn(task));
     for order in &program.orders {
