@@ -101,3 +101,13 @@ fn double_payment_is_found() {
     assert_eq!(found, ["payment 1 (Finishing) was charged more than once"], "{printed}");
     assert!(!is_clean);
 }
+
+/// `tests/torture --failovers 20` plays every fault, on every server.
+#[test]
+fn planned_failover_doubles_no_payment_that_the_connected_replicas_confirm() {
+    let output = torture().args(["--failovers", "1", "--seed", "1", "--only", "planned"]).output();
+    let output = output.expect("the program runs");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{output:?}");
+    assert!(printed.contains("connected_of(2) has doubled 0 payments"), "{printed}");
+}

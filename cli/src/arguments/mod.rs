@@ -8,6 +8,7 @@ use std::{ffi::OsString, path::PathBuf, time::Duration};
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use tairlock::Confirm;
+use tairlock_core::{driver::redis::deployment::parse_confirm, options::confirm::on_disk};
 
 use crate::exit_code;
 
@@ -91,6 +92,7 @@ pub(crate) enum Command {
 
 /// The arguments of `run`.
 #[derive(Args, Debug)]
+#[command(mut_args = target::without_empty_variable)]
 pub(crate) struct RunArguments {
     /// The lock.
     pub(crate) key: OsString,
@@ -139,8 +141,15 @@ pub(crate) struct RunArguments {
     pub(crate) record_wait: Duration,
 
     /// How many replicas must have the lock, and the record of `--once`, before the command starts.
-    #[arg(long, value_name = "REPLICAS")]
-    confirm: Option<u32>,
+    /// Under sentinels, `connected-of:2` requires all that are connected of 2, and so survives the loss of a server.
+    #[arg(
+        long,
+        env = "TAIRLOCK_CONFIRM",
+        hide_env_values = true,
+        value_name = "REPLICAS",
+        value_parser = parse_confirm
+    )]
+    confirm: Option<Confirm>,
 
     /// Makes `--confirm` wait for the append-only files of the primary and of those replicas.
     #[arg(long, requires = "confirm")]
@@ -217,8 +226,7 @@ impl RunArguments {
 
     /// Returns the confirmation that the lock and its record need.
     pub(crate) fn confirm(&self) -> Option<Confirm> {
-        let confirm =
-            self.confirm.map(if self.confirm_aof { Confirm::aof } else { Confirm::replicas })?;
+        let confirm = if self.confirm_aof { on_disk(self.confirm?) } else { self.confirm? };
         Some(self.confirm_timeout.into_iter().fold(confirm, Confirm::timeout))
     }
 

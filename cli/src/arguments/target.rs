@@ -158,7 +158,7 @@ fn switch(value: &str) -> Result<bool, Infallible> {
 }
 
 /// Takes an empty variable for an unset one, as in `TAIRLOCK_CA=${CA}` from a template.
-fn without_empty_variable(argument: Arg) -> Arg {
+pub(super) fn without_empty_variable(argument: Arg) -> Arg {
     match argument.get_env().and_then(env::var_os) {
         Some(value) if value.is_empty() => argument.env(None),
         _ => argument,
@@ -166,7 +166,7 @@ fn without_empty_variable(argument: Arg) -> Arg {
 }
 
 /// The environment variables that a command under a lock does not receive. It keeps the label, so that a job's locks have one name.
-pub(crate) const VARIABLES: [&str; 11] = [
+pub(crate) const VARIABLES: [&str; 12] = [
     "TAIRLOCK_URL",
     "TAIRLOCK_CLUSTER",
     "TAIRLOCK_SENTINEL",
@@ -178,4 +178,5 @@ pub(crate) const VARIABLES: [&str; 11] = [
     "TAIRLOCK_CERT_KEY",
     "TAIRLOCK_PREFIX",
     "TAIRLOCK_TIMEOUT",
+    "TAIRLOCK_CONFIRM",
 ];

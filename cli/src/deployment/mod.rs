@@ -2,13 +2,17 @@
 
 mod nodes;
 
-use std::sync::OnceLock;
+use std::{env, sync::OnceLock};
 
 use anyhow::bail;
 use tairlock::{Client, ClientBuilder, ConfigError};
 use tairlock_core::{
     client::url_options::UrlOptions,
-    driver::redis::{address, deployment::Deployment as Servers, tls::choose_cryptography},
+    driver::redis::{
+        address,
+        deployment::{Deployment as Servers, read_confirm},
+        tls::choose_cryptography,
+    },
 };
 
 use crate::{
@@ -80,7 +84,7 @@ fn warn(ignored: Option<String>, prefix: &str) {
 
 /// Connects to the servers that the arguments name.
 pub(crate) async fn connect(arguments: &TargetArguments) -> anyhow::Result<Client> {
-    Ok(Deployment::new(arguments)?.target(builder(arguments)).build().await?)
+    Ok(Deployment::new(arguments)?.target(builder(arguments)?).build().await?)
 }
 
 /// A client that can be asked about holders.
@@ -99,7 +103,7 @@ pub(crate) async fn connect_sources(arguments: &TargetArguments) -> anyhow::Resu
     let mut sources = Vec::new();
     for member in members {
         let server = Some(address(member.get_connection_info()));
-        match builder(arguments).redis_client(member).build().await {
+        match builder(arguments)?.redis_client(member).build().await {
             Ok(client) => sources.push(Source { server, client }),
             // The others may know the holder.
             Err(error) => report(&error.to_string()),
@@ -121,12 +125,12 @@ pub(crate) async fn connect_for_diagnosis(
     }
     let mut clients = Vec::new();
     for node in deployment.nodes(arguments.timeout).await? {
-        clients.push(builder(arguments).redis_client(node).build().await?);
+        clients.push(builder(arguments)?.redis_client(node).build().await?);
     }
     Ok(clients)
 }
 
-fn builder(arguments: &TargetArguments) -> ClientBuilder {
+fn builder(arguments: &TargetArguments) -> Result<ClientBuilder, ConfigError> {
     type Callback = Box<dyn Fn(&str) -> Result<redis::TlsCertificates, ConfigError> + Send + Sync>;
     // All clients of this process share the last valid certificates.
     static CERTIFICATES: OnceLock<Option<Callback>> = OnceLock::new();
@@ -142,5 +146,6 @@ fn builder(arguments: &TargetArguments) -> ClientBuilder {
         .prefix(&arguments.prefix)
         .connect_timeout(arguments.timeout)
         .response_timeout(arguments.timeout);
-    arguments.label.iter().fold(builder, |builder, label| builder.label(label.clone()))
+    let builder = read_confirm(env::var_os)?.into_iter().fold(builder, ClientBuilder::confirm);
+    Ok(arguments.label.iter().fold(builder, |builder, label| builder.label(label.clone())))
 }

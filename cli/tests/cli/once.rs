@@ -159,3 +159,29 @@ fn confirmed_command_is_not_repeated_after_a_failover() {
     let run = |key| cli.output(&["run", key, "--once", "-c", "exit 9"]).code;
     assert_eq!(["job", "late"].map(run), [122, 9].map(Some));
 }
+
+#[test]
+fn variable_sets_the_confirmation_unless_the_flag_does() {
+    let (_server, cli) = server();
+    let with = |value: &str, arguments: &[&str]| {
+        let mut command = std::process::Command::new(crate::fixtures::TAIRLOCK);
+        cli.prepare(&mut command)
+            .env("TAIRLOCK_CONFIRM", value)
+            .args(arguments)
+            .output()
+            .expect("a process")
+    };
+    for (value, flags, code, text) in [
+        ("connected-of:2", "--confirm-timeout=1ms", 125, "0 of 2 acknowledgements"),
+        ("3", "--confirm-timeout=1ms", 125, "0 of 3 acknowledgements"),
+        ("3", "--confirm=none", 0, ""),
+        ("", "--verbose", 0, ""),
+        ("all", "--verbose", 125, "write a number of replicas"),
+    ] {
+        let ran = with(value, &["run", "job", flags, "true"]);
+        let stderr = String::from_utf8_lossy(&ran.stderr);
+        assert!(ran.status.code() == Some(code) && stderr.contains(text), "{value}: {ran:?}");
+    }
+    let report = String::from_utf8(with("2", &["doctor"]).stdout).expect("text");
+    assert!(report.contains("2 replicas must confirm"), "{report}");
+}

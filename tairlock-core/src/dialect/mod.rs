@@ -54,13 +54,15 @@ pub use queue::{
 };
 pub use resp::{Arg, Batch, Coalescible, Command, Reply};
 pub use sentinel::{
-    FAILOVER_CHANNELS, get_master_addr, parse_master_addr, parse_primary, parse_role,
-    query_primary, role, subscribe_failovers,
+    FAILOVER_CHANNELS, get_master_addr, parse_connected, parse_master_addr, parse_primary,
+    parse_priorities, parse_role, parse_testimony, query_primary, query_replicas, role,
+    subscribe_failovers,
 };
 pub use server_id::{parse_run_id, server_info};
 pub use tracking::{
     check_subscribed, check_tracking, enable_tracking, is_subscribed, subscribe_invalidations,
 };
+pub use wait::{parse_acks, wait_for_connected};
 
 use crate::{BackendError, Key, error::backend::BackendErrorKind, op::Response};
 

@@ -3,7 +3,7 @@
 use super::{Batch, Command, Reply};
 use crate::{
     BackendError, BackendErrorKind,
-    proto::{Address, PrimaryView},
+    proto::{Address, PrimaryView, Testimony},
 };
 
 /// The channels on which a sentinel announces that it names another primary.
@@ -39,11 +39,60 @@ pub fn parse_primary(mut replies: Vec<Reply>) -> Result<Option<PrimaryView>, Bac
     Ok(address.map(|address| PrimaryView { address, epoch }))
 }
 
+/// Parses a sentinel's replies to [`query_primary`]; `None` unless they tell the epoch and the flags.
+#[must_use]
+pub fn parse_testimony(replies: Vec<Reply>) -> Option<Testimony> {
+    let state = replies.first()?;
+    let is_doubt = |flag| matches!(flag, "s_down" | "o_down" | "failover_in_progress");
+    let has_doubt = field(state, "flags")?.split(',').any(is_doubt);
+    let flagged = address_in(state)?;
+    let view = parse_primary(replies).ok()??;
+    view.epoch.is_some().then(|| Testimony { view, doubted: has_doubt.then_some(flagged) })
+}
+
+/// Returns the commands that query the state of the primary called `name`, and of its replicas.
+#[must_use]
+pub fn query_replicas(name: &str) -> Batch {
+    ["MASTER", "REPLICAS"]
+        .map(|what| Command::new("SENTINEL").arg(what).arg(name.as_bytes()))
+        .into()
+}
+
+/// Parses a sentinel's replies to [`query_replicas`]. Returns the `replica-priority` of each replica that the sentinel reaches.
+///
+/// # Errors
+/// The sentinel's, if it rejects a command.
+pub fn parse_priorities(replies: &[Reply]) -> Result<Vec<(Address, u64)>, BackendError> {
+    let priority = |replica| {
+        // Until a replica has replied, the sentinel reports the default for it.
+        field(replica, "flags").filter(|flags| !flags.contains("disconnected"))?;
+        let priority = field(replica, "slave-priority").or(field(replica, "replica-priority"))?;
+        Some((address_in(replica)?, priority.parse().ok()?))
+    };
+    match replies {
+        [Reply::Error(error), _] | [_, Reply::Error(error)] => Err(error.clone()),
+        [_, Reply::Array(replicas)] => Ok(replicas.iter().filter_map(priority).collect()),
+        _ => {
+            let text = "a sentinel gave no list of replicas that can be read";
+            Err(BackendError::new(BackendErrorKind::UnexpectedReply, text))
+        }
+    }
+}
+
 fn config_epoch(reply: &Reply) -> Option<u64> {
-    let Reply::Array(fields) = reply else { return None };
+    field(reply, "config-epoch")?.parse().ok()
+}
+
+fn address_in(state: &Reply) -> Option<Address> {
+    Some(Address::new(field(state, "ip")?, field(state, "port")?.parse().ok()?))
+}
+
+/// Returns a field of a server's state, as a sentinel lists it.
+fn field<'a>(state: &'a Reply, wanted: &str) -> Option<&'a str> {
+    let Reply::Array(fields) = state else { return None };
     fields.chunks(2).find_map(|field| match field {
-        [Reply::Bytes(name), Reply::Bytes(epoch)] if name == b"config-epoch" => {
-            std::str::from_utf8(epoch).ok()?.parse().ok()
+        [Reply::Bytes(name), Reply::Bytes(value)] if name == wanted.as_bytes() => {
+            std::str::from_utf8(value).ok()
         }
         _ => None,
     })
@@ -116,6 +165,19 @@ pub fn parse_role(reply: Option<&Reply>) -> Result<(), BackendError> {
     }
 }
 
+/// Returns the number of replicas in a primary's reply to [`role`]. It lists those that `WAIT` counts, and none that still loads
+/// its first copy.
+#[must_use]
+pub fn parse_connected(reply: &Reply) -> Option<u32> {
+    let Reply::Array(parts) = reply else { return None };
+    match &parts[..] {
+        [Reply::Bytes(role), _, Reply::Array(replicas)] if role == b"master" => {
+            replicas.len().try_into().ok()
+        }
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -146,6 +208,23 @@ mod tests {
         );
         let denied = Reply::Error(BackendError::from_server("NOPERM", "no permissions"));
         assert_eq!(view(denied), PrimaryView { address, epoch: None });
+    }
+
+    #[test]
+    fn flags_belong_to_the_address_beside_them() {
+        let list = |words: &[&str]| {
+            Reply::Array(words.iter().map(|&word| Reply::Bytes(word.into())).collect())
+        };
+        let doubted = |flags| {
+            let state = list(&["ip", "old", "port", "1", "flags", flags, "config-epoch", "7"]);
+            parse_testimony(vec![state, list(&["new", "2"])]).unwrap().doubted
+        };
+        assert_eq!(doubted("master"), None);
+        for flags in ["s_down,master", "master,o_down", "master,failover_in_progress"] {
+            assert_eq!(doubted(flags), Some(Address::new("old", 1)));
+        }
+        let denied = Reply::Error(BackendError::from_server("NOPERM", "no permissions"));
+        assert_eq!(parse_testimony(vec![denied, list(&["new", "2"])]), None);
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! `WAIT` and `WAITAOF`: the number of replicas that acknowledge the last write of a connection.
 
 use super::{
-    Command, Decoded, Encoding, OpParams, Probe, Reply, Support,
+    Batch, Command, Decoded, Encoding, OpParams, Probe, Reply, Support,
     probe::{int_means_supported, unsupported_only},
+    sentinel::{parse_connected, role},
 };
 use crate::{BackendError, BackendErrorKind, Confirm, Key, op::Response};
 
@@ -79,6 +80,23 @@ impl Encoding for WaitAof {
         }
         Some(Probe { listed_as: Some("waitaof"), command, interpret })
     }
+}
+
+/// Returns the commands that wait for `count` replicas, and then list those that are connected.
+///
+/// They share a pipeline, so that both numbers are of the same replicas.
+#[must_use]
+pub fn wait_for_connected(count: u32, confirm: Confirm) -> Batch {
+    let mut batch = vec![Command::new("WAIT").arg(u64::from(count)).arg(millis(confirm))];
+    batch.extend(role());
+    batch
+}
+
+/// Parses the replies to [`wait_for_connected`]. Returns the replicas that have acknowledged, and those that are connected.
+#[must_use]
+pub fn parse_acks(replies: &[Reply]) -> Option<(u32, u32)> {
+    let [Reply::Int(acked), role] = replies else { return None };
+    Some((u32::try_from(*acked).ok()?, parse_connected(role)?))
 }
 
 /// Returns the timeout in milliseconds, at least 1, because a server waits forever for 0.

@@ -20,6 +20,10 @@ pub struct Diagnosis {
     pub(crate) pauses_flushes: bool,
     /// Whether the client waits until each grant is in the append-only file on disk.
     pub(crate) awaits_flush: bool,
+    /// Whether the client has [`Confirm::connected_of`].
+    pub(crate) accepts_connected: bool,
+    /// The address and the `replica-priority` of each replica, as a sentinel lists them; `None` without sentinels.
+    pub(crate) priorities: Option<Result<Vec<(String, u64)>, BackendError>>,
 }
 
 /// The keys that a server serves itself.
@@ -40,6 +44,7 @@ impl Diagnosis {
     /// Adds the confirmation that the client requires.
     pub(super) fn with_confirm(self, confirm: Option<Confirm>) -> Self {
         let awaits_flush = confirm.is_some_and(Confirm::is_aof);
-        Self { facts: self.facts.with_confirm(confirm), awaits_flush, ..self }
+        let accepts_connected = confirm.is_some_and(Confirm::accepts_connected);
+        Self { facts: self.facts.with_confirm(confirm), awaits_flush, accepts_connected, ..self }
     }
 }

@@ -1,6 +1,6 @@
 //! The findings on replication: the locks that a failover loses.
 
-use super::{Diagnosis, Facts, Finding, Role};
+use super::{Diagnosis, Finding, NOT_EXAMINED, Role};
 
 const SUBJECT: &str = "replication";
 
@@ -40,7 +40,8 @@ pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
         }
     }
     let online = facts.replicas.iter().filter(|replica| replica.online).count() as u64;
-    confirmed(facts, online, findings);
+    confirmed(diagnosis, online, findings);
+    promotion(diagnosis, findings);
     if facts.role == Some(Role::Primary) && facts.replicas.is_empty() && facts.cluster.is_none() {
         let reason = "the server has no replica: no lock is granted while it is down";
         findings.push(Finding::notice(SUBJECT, reason, "add replicas, or use a quorum of servers"));
@@ -53,11 +54,52 @@ pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
     }
 }
 
-fn confirmed(facts: &Facts, online: u64, findings: &mut Vec<Finding>) {
+/// Reports what makes the sentinels promote a replica that lacks confirmed writes. They compare priorities first, and offsets then.
+fn promotion(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
+    match &diagnosis.priorities {
+        Some(Ok(replicas)) if replicas.iter().any(|(_, priority)| *priority != replicas[0].1) => {
+            let each = replicas.iter().map(|(place, priority)| format!("{place} has {priority}"));
+            let reason = format!(
+                "the replicas differ in `replica-priority` ({}): the sentinels may promote one that lacks the last writes, \
+                 although another one has them",
+                each.collect::<Vec<_>>().join(", ")
+            );
+            let finding =
+                if diagnosis.accepts_connected { Finding::critical } else { Finding::notice };
+            findings.push(finding(SUBJECT, reason, "give all servers the same `replica-priority`"));
+        }
+        Some(Err(error)) if diagnosis.accepts_connected => {
+            let reason = format!(
+                "no sentinel tells the state of the primary and the priorities of its replicas: {error}"
+            );
+            let remedy = "grant the sentinels' user `+sentinel|master`, without which all replicas must confirm, and \
+                          `+sentinel|replicas`";
+            findings.push(Finding::warning(NOT_EXAMINED, reason, remedy));
+        }
+        _ => {}
+    }
+}
+
+fn confirmed(diagnosis: &Diagnosis, online: u64, findings: &mut Vec<Finding>) {
     const CONFIRM_ALL: &str = "set `confirm` to all replicas (no lock is then granted while one is missing, as after a \
         failover), or let your database reject writes with an older fence";
+    const CONFIRM_CONNECTED: &str = "set `confirm` to `Confirm::connected_of` with the number of all replicas \
+        (`TAIRLOCK_CONFIRM=connected-of:N`), or let your database reject writes with an older fence";
+    let (facts, has_sentinels) = (&diagnosis.facts, diagnosis.priorities.is_some());
+    let remedy = if has_sentinels { CONFIRM_CONNECTED } else { CONFIRM_ALL };
     let replicas = facts.replicas.len() as u64;
     match facts.confirmation {
+        Some(all) if diagnosis.accepts_connected && has_sentinels && (1..all).contains(&online) => {
+            let reason = format!(
+                "{online} of {all} replicas are connected: each confirmation needs the sentinels, and none succeeds \
+                 without a replica"
+            );
+            findings.push(Finding::warning(
+                SUBJECT,
+                reason,
+                "repair or replace the missing servers",
+            ));
+        }
         // Without `INFO` the replicas are unknown, and the trial decides.
         Some(required) if required > online && facts.role.is_some() => {
             let reason = format!(
@@ -76,12 +118,12 @@ fn confirmed(facts: &Facts, online: u64, findings: &mut Vec<Finding>) {
                 "`confirm` waits for {required} of the primary's replicas, and it has {replicas}: a failover, even a \
                  planned one, may promote one that did not confirm, and work can run twice"
             );
-            findings.push(Finding::notice(SUBJECT, reason, CONFIRM_ALL));
+            findings.push(Finding::notice(SUBJECT, reason, remedy));
         }
         None if online > 0 => {
             let reason = "replication is asynchronous: a failover may promote a replica that lacks a \
                 lock, and grants it again";
-            findings.push(Finding::notice(SUBJECT, reason, CONFIRM_ALL));
+            findings.push(Finding::notice(SUBJECT, reason, remedy));
         }
         _ => {}
     }

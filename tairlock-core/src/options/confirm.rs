@@ -13,7 +13,8 @@ use crate::{ConfigError, Ttl};
 /// Versioned values have an option of their own, `Versioned::confirm`.
 ///
 /// Confirmation is not consensus. Sentinels and clusters may promote a replica that lacks a write which `n` other
-/// replicas acknowledged. Require as many replicas as can be promoted, or use a fence (`LockGuard::fence`).
+/// replicas acknowledged. Require as many replicas as can be promoted, or use a fence (`LockGuard::fence`). Under
+/// sentinels, [`Confirm::connected_of`] requires all of them and still goes on after the loss of a server.
 ///
 /// ```
 /// # use std::time::Duration;
@@ -35,6 +36,7 @@ pub struct Confirm {
 enum Scope {
     None,
     Replicas(u32),
+    ConnectedOf(u32),
     Aof(u32),
 }
 
@@ -47,6 +49,21 @@ impl Confirm {
     /// 0 is rejected with [`ConfigError::ConfirmZeroReplicas`] before a command is sent.
     pub const fn replicas(count: u32) -> Self {
         Self { scope: Scope::Replicas(count), timeout: None }
+    }
+
+    /// Requires every connected replica to have the write in memory, of a primary that has `count` replicas when all
+    /// servers are up. Under sentinels, this survives the loss of a server.
+    ///
+    /// If fewer than `count` are connected, at least one must be, and the sentinels must vouch for the primary after the
+    /// write: a majority of them answers, and none doubts the primary or is replacing it. A grant, and the record that a run
+    /// has begun, are tried again within the call's `wait`. Without sentinels, all `count` replicas must acknowledge.
+    ///
+    /// Give all servers the same `replica-priority`. Otherwise the sentinels may promote a replica that has lost its link,
+    /// and lacks confirmed writes. The doctor reports that.
+    ///
+    /// 0 is rejected with [`ConfigError::ConfirmZeroReplicas`] before a command is sent.
+    pub const fn connected_of(count: u32) -> Self {
+        Self { scope: Scope::ConnectedOf(count), timeout: None }
     }
 
     /// Requires the write on disk: in the server's own append-only file, and in those of `replicas` replicas
@@ -89,7 +106,7 @@ impl Confirm {
 
     /// Checks the timeout and the number of replicas for a lock of this TTL.
     pub(crate) fn checked(self, ttl: Ttl) -> Result<(), ConfigError> {
-        if self.scope == Scope::Replicas(0) {
+        if matches!(self.scope, Scope::Replicas(0) | Scope::ConnectedOf(0)) {
             return Err(ConfigError::ConfirmZeroReplicas);
         }
         let most = most(ttl);
@@ -103,7 +120,7 @@ impl Confirm {
     pub(crate) const fn required(self) -> u32 {
         match self.scope {
             Scope::None => 0,
-            Scope::Replicas(count) => count,
+            Scope::Replicas(count) | Scope::ConnectedOf(count) => count,
             Scope::Aof(replicas) => replicas.saturating_add(1),
         }
     }
@@ -112,7 +129,7 @@ impl Confirm {
     pub(crate) const fn replica_count(self) -> u32 {
         match self.scope {
             Scope::None => 0,
-            Scope::Replicas(count) | Scope::Aof(count) => count,
+            Scope::Replicas(count) | Scope::ConnectedOf(count) | Scope::Aof(count) => count,
         }
     }
 
@@ -121,9 +138,16 @@ impl Confirm {
         matches!(self.scope, Scope::Aof(_))
     }
 
+    /// Returns whether the replicas that are connected will do, if sentinels vouch for the primary.
+    pub(crate) const fn accepts_connected(self) -> bool {
+        matches!(self.scope, Scope::ConnectedOf(_))
+    }
+
     /// Returns whether a write that was confirmed like this has all the copies that `other` requires.
     pub(crate) const fn covers(self, other: Self) -> bool {
-        self.replica_count() >= other.replica_count() && (self.is_aof() || !other.is_aof())
+        let is_one_certain = self.accepts_connected() && !other.accepts_connected();
+        let replicas = if is_one_certain { 1 } else { self.replica_count() };
+        replicas >= other.replica_count() && (self.is_aof() || !other.is_aof())
     }
 
     /// Returns a confirmation that covers both.
@@ -133,8 +157,9 @@ impl Confirm {
         } else if other.covers(self) {
             other
         } else {
-            // One requires the disk, and the other more replicas.
-            let scope = Scope::Aof(self.replica_count().max(other.replica_count()));
+            // One requires the disk or a fixed number, and the other more replicas.
+            let scope = if self.is_aof() || other.is_aof() { Scope::Aof } else { Scope::Replicas };
+            let scope = scope(self.replica_count().max(other.replica_count()));
             Self { scope, timeout: self.timeout.max(other.timeout) }
         }
     }
@@ -146,6 +171,11 @@ impl Confirm {
             u64::try_from(limit.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX),
         )
     }
+}
+
+/// Returns the confirmation by the append-only files of the primary and of all replicas that `confirm` counts.
+pub const fn on_disk(confirm: Confirm) -> Confirm {
+    Confirm { scope: Scope::Aof(confirm.replica_count()), ..confirm }
 }
 
 /// Returns the longest timeout for this TTL. The rest of the lease leaves time for a second attempt.
@@ -190,8 +220,24 @@ mod tests {
     }
 
     #[test]
+    fn connected_replicas_cover_no_fixed_number_above_one() {
+        let (connected, fixed) = (Confirm::connected_of, Confirm::replicas);
+        for (one, other, both) in [
+            (connected(2), fixed(1), connected(2)),
+            (connected(2), fixed(2), fixed(2)),
+            (connected(3), fixed(2), fixed(3)),
+            (connected(3), connected(2), connected(3)),
+            (connected(2), Confirm::aof(0), Confirm::aof(2)),
+        ] {
+            assert_eq!((one.union(other), other.union(one)), (both, both));
+        }
+    }
+
+    #[test]
     fn confirm_needs_at_least_one_replica() {
         assert_eq!(Confirm::replicas(0).checked(ttl(600)), Err(ConfigError::ConfirmZeroReplicas));
+        let of_none = Confirm::connected_of(0).checked(ttl(600));
+        assert_eq!(of_none, Err(ConfigError::ConfirmZeroReplicas));
         assert_eq!(Confirm::aof(0).checked(ttl(600)), Ok(()));
         assert_eq!((Confirm::aof(0).required(), Confirm::aof(2).required()), (1, 3));
         assert_eq!((Confirm::none().enabled(), Confirm::none().checked(ttl(600))), (None, Ok(())));

@@ -135,6 +135,9 @@ impl ConfirmSequence {
                             Response::NotReplicated { acked, required, may_remain: false };
                         self.refuse(response, Ok(too_few))
                     }
+                    Ok(too_few @ Response::NotReplicated { .. }) => {
+                        self.refuse(response, Ok(too_few))
+                    }
                     Ok(other) => {
                         let text =
                             format!("the wait for replicas got an unexpected reply: {other:?}");

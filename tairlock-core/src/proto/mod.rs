@@ -26,6 +26,7 @@ mod single;
 mod tests;
 mod throttle;
 pub mod value;
+mod vouching;
 
 use std::time::Duration;
 
@@ -68,6 +69,7 @@ pub use value::{
         commit::{Commit, CommitProgress},
     },
 };
+pub use vouching::{Lacking, Testimony, Vouching};
 
 use crate::{
     BackendError,

@@ -199,6 +199,12 @@ impl SentinelViews {
         PrimaryLookup::Ready(Ok(self.primary.insert(primary).address.clone()))
     }
 
+    /// Returns whether the last question to sentinel number `index` has failed.
+    #[must_use]
+    pub fn is_down(&self, index: usize) -> bool {
+        matches!(self.sentinels[index].status, Status::Failed(_))
+    }
+
     /// Returns the error of a client that has no primary yet, if the reason is a tie.
     #[must_use]
     pub fn tie(&self) -> Option<BackendError> {

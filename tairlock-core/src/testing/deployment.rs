@@ -1,7 +1,7 @@
 //! [`Deployment`]: the replicas and the cluster slots that a test gives its server.
 
 use super::TestServer;
-use crate::{BackendError, Confirm, memory::Store, op::Op};
+use crate::{BackendError, Confirm, memory::Store, op::Op, proto::Lacking};
 
 /// The ways in which the server of a test is more than a single server.
 #[derive(Debug, Default)]
@@ -65,6 +65,12 @@ impl TestServer {
         let online = self.lock().deployment.online;
         if confirm.replica_count() > 0 {
             self.set_replicas(online);
+        }
+        // The store behaves as a primary for which its sentinels vouch.
+        if confirm.accepts_connected()
+            && Lacking::of(confirm.required(), online, online) == Lacking::Sentinels
+        {
+            return confirm.required();
         }
         online.min(confirm.replica_count()).saturating_add(u32::from(confirm.is_aof()))
     }

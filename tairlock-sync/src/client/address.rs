@@ -32,6 +32,7 @@ impl ClientBuilder {
     /// | `TAIRLOCK_CA`, `TAIRLOCK_CERT`, `TAIRLOCK_CERT_KEY` | PEM files: the trusted authorities, the client's certificate and its key; feature `rustls` |
     /// | `TAIRLOCK_PREFIX`, `TAIRLOCK_LABEL` | the [prefix](Self::prefix) and the [label](Self::label) |
     /// | `TAIRLOCK_TIMEOUT` | the connect timeout and the response timeout, such as `500ms` or `2s` |
+    /// | `TAIRLOCK_CONFIRM` | the [confirmation](Self::confirm): a number of replicas, `connected-of:2` for [`Confirm::connected_of(2)`](crate::Confirm::connected_of), or `none` |
     ///
     /// An empty variable counts as unset. A variable replaces an option that was set before this call, and an option that is
     /// set afterwards replaces the variable. The files are read again for each new connection, so they can be rotated.
@@ -48,7 +49,7 @@ impl ClientBuilder {
     /// # Ok(()) }
     /// ```
     pub fn env(mut self) -> Self {
-        let Environment { target, prefix, label, timeout } =
+        let Environment { target, prefix, label, timeout, confirm } =
             match Environment::read(std::env::var_os) {
                 Ok(environment) => environment,
                 Err(error) => return self.with_address(|_| Err(error)),
@@ -61,6 +62,9 @@ impl ClientBuilder {
         }
         if let Some(timeout) = timeout {
             self = self.connect_timeout(timeout).response_timeout(timeout);
+        }
+        if let Some(confirm) = confirm {
+            self = self.confirm(confirm);
         }
         if let Some(callback) = target.credentials() {
             self = self.credentials(callback);

@@ -289,7 +289,8 @@ impl TestStore {
     /// As [`TestStore::replicate`], with `count` replicas.
     ///
     /// A lock or a value that requires more replicas fails after the timeout of its [`Confirm`](crate::Confirm). Pass 0 for
-    /// replicas that are cut off.
+    /// replicas that are cut off. For [`Confirm::connected_of`](crate::Confirm::connected_of) one replica is enough, as under
+    /// sentinels.
     pub fn set_replicas(&self, count: u32) {
         self.server.set_replicas(count);
     }

@@ -4,6 +4,7 @@ mod announced;
 mod cluster;
 mod confirm;
 mod confirmed_values;
+mod connected;
 mod contention;
 mod credentials;
 mod distance;

@@ -1,13 +1,15 @@
 //! [`LockedRecord`]: the right to run the work, and the duty to record what is known of it.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use super::{
     record::RecordValue,
+    retries::Retries,
     writer::{DriverGuard, RunWriter, Stage, is_outage},
 };
 use crate::{
-    Error, Expiry, telemetry::once::log_deferred_record, time::Timestamp, value::DEFAULT_TIMEOUT,
+    Confirm, Error, Expiry, telemetry::once::log_deferred_record, time::Timestamp,
+    value::DEFAULT_TIMEOUT,
 };
 
 /// A record whose lock is held.
@@ -57,7 +59,20 @@ impl<R: RecordValue, G: DriverGuard> LockedRecord<R, G> {
     /// [`Error::Backend`], [`Error::NotReplicated`], [`Error::Lost`], [`Error::Closed`]. The work must not start.
     pub async fn begin(&mut self, begun: &R) -> Result<bool, Error> {
         let deadline = self.deadline.max(self.now() + DEFAULT_TIMEOUT);
-        self.writer_mut().write_begun(begun, deadline).await
+        let (client, confirm) =
+            (Arc::clone(&self.writer().record.client), self.writer().record.request.confirm);
+        let mut retries = Retries::until(&client, self.deadline);
+        loop {
+            let written = self.writer_mut().write_begun(begun, deadline).await;
+            // The record stays between the attempts. A promoted replica may have it, and an undo on the old primary would not
+            // reach that copy.
+            let may_retry = matches!(written, Err(Error::NotReplicated { .. }))
+                && confirm.is_some_and(Confirm::accepts_connected)
+                && self.guard().core().lease().is_held();
+            if !may_retry || !retries.pause(&client).await {
+                return written;
+            }
+        }
     }
 
     /// Ends a run whose [`begin`](Self::begin) has failed. The caller waits for the undo only if the server has replied.

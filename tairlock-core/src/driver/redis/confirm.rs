@@ -2,9 +2,10 @@
 
 use super::connection::RedisConnection;
 use crate::{
-    BackendError,
+    BackendError, Confirm, dialect,
     op::{ConfirmedOp, Op, Response},
-    proto::ConfirmSequence,
+    proto::{ConfirmSequence, Lacking},
+    time::Timestamp,
 };
 
 /// The responses of the operations that have ended, each with its place in the group.
@@ -47,7 +48,17 @@ impl<'a> ConfirmGroup<'a> {
         if all_wait {
             ops.truncate(1);
         }
-        let replies = self.connection.exchange_all(&ops, timeout).await;
+        let deadline = self.connection.now() + timeout;
+        let judged = match ops[..] {
+            [(Op::WaitReplicas { confirm, .. }, _)] if confirm.accepts_connected() => {
+                self.wait_for_connected(*confirm, deadline).await.transpose()
+            }
+            _ => None,
+        };
+        let replies = match judged {
+            Some(reply) => vec![reply],
+            None => self.connection.exchange_all(&ops, deadline.since(self.connection.now())).await,
+        };
         let (mut replies, mut steps, mut ended) =
             (replies.iter().cycle(), steps.iter(), Vec::new());
         self.open.retain_mut(|(at, _, sequence)| {
@@ -60,5 +71,29 @@ impl<'a> ConfirmGroup<'a> {
             false
         });
         ended
+    }
+
+    /// Waits for the replicas that are connected, and asks the sentinels if those are not all.
+    ///
+    /// Returns `None` without sentinels, or if the server rejects a command. The plain wait for all replicas then decides.
+    async fn wait_for_connected(
+        &self,
+        confirm: Confirm,
+        deadline: Timestamp,
+    ) -> Result<Option<Response>, BackendError> {
+        let connection = self.connection;
+        let Some((sentinels, primary)) = connection.sentinels() else { return Ok(None) };
+        let role = connection.send(dialect::role(), deadline).await?;
+        let Some(count) = role.first().and_then(dialect::parse_connected) else { return Ok(None) };
+        let wait = dialect::wait_for_connected(count.max(1), confirm);
+        let replies = connection.send(wait, deadline).await?;
+        let Some((acked, connected)) = dialect::parse_acks(&replies) else { return Ok(None) };
+        let (all, remaining) = (confirm.required(), deadline.since(connection.now()));
+        let too_few = |required| Response::NotReplicated { acked, required, may_remain: false };
+        Ok(Some(match Lacking::of(all, connected, acked) {
+            Lacking::Replicas(required) => too_few(required),
+            Lacking::Sentinels if !sentinels.vouches_for(primary, remaining).await => too_few(all),
+            Lacking::Sentinels | Lacking::Nothing => Response::AckedReplicas(all),
+        }))
     }
 }

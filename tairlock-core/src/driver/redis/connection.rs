@@ -20,6 +20,7 @@ use super::{
     endpoint::{Endpoint, Located, Source, unsent},
     login::Issued,
     refusal::refusal,
+    sentinel_watch::SentinelWatch,
     subscriber::InvalidationSubscriber,
 };
 use crate::{
@@ -32,7 +33,7 @@ use crate::{
         lock,
     },
     op::{Op, Response},
-    proto::{ConnectPurpose, Generation, Invalidation, OnInvalidation},
+    proto::{Address, ConnectPurpose, Generation, Invalidation, OnInvalidation},
     telemetry::log_callback_failed,
     time::Timestamp,
 };
@@ -52,6 +53,8 @@ pub struct RedisConnection {
     login: Option<Mutex<Issued>>,
     /// The server's `run_id`, in a quorum.
     server_id: Option<Box<str>>,
+    /// The address by which the sentinels know the server.
+    primary: Option<Address>,
     /// The receiver of the news that the connection broke, if it tracks keys.
     on_invalidation: Option<OnInvalidation>,
     /// The connection that receives the invalidations, if this one cannot.
@@ -81,6 +84,7 @@ impl RedisConnection {
             is_closed: AtomicBool::new(false),
             login: issued.filter(Issued::expires).map(Mutex::new),
             server_id: None,
+            primary: None,
             on_invalidation: None,
             subscriber: None,
         }
@@ -131,15 +135,17 @@ impl RedisConnection {
     ) -> Result<Self, BackendError> {
         loop {
             let generation = endpoint.failovers.generation();
-            let (wire, client) = match &endpoint.source {
+            let (wire, located) = match &endpoint.source {
                 Source::Given(given) => (given.wire(deadline.since(endpoint.now())).await?, None),
                 _ => {
                     let located = endpoint.locate(deadline).await?;
                     issued.clone_from(&located.issued);
-                    (dial(endpoint, &located, is_background, deadline).await?, Some(located.client))
+                    (dial(endpoint, &located, is_background, deadline).await?, Some(located))
                 }
             };
-            let connection = Self::new(wire, endpoint, generation, issued.clone());
+            let primary = located.as_ref().and_then(|located| located.primary.clone());
+            let connection =
+                Self { primary, ..Self::new(wire, endpoint, generation, issued.clone()) };
             if let Source::Sentinels(..) = endpoint.source {
                 connection.check_role(deadline).await?;
             }
@@ -162,8 +168,8 @@ impl RedisConnection {
                 return Err(BackendError::new(error.kind(), text));
             }
             if !detection.on_closed() {
-                let Some(client) = client else { return Err(error) };
-                return Err(explain(endpoint, client, error).await);
+                let Some(located) = located else { return Err(error) };
+                return Err(explain(endpoint, located.client, error).await);
             }
         }
     }
@@ -195,6 +201,16 @@ impl RedisConnection {
 
     pub(super) const fn generation(&self) -> &Generation {
         &self.generation
+    }
+
+    /// Returns the sentinels that watch the server, and their address of it.
+    pub(super) fn sentinels(&self) -> Option<(&SentinelWatch, &Address)> {
+        let Source::Sentinels(watch, _) = &self.endpoint.source else { return None };
+        Some((watch, self.primary.as_ref()?))
+    }
+
+    pub(super) fn now(&self) -> Timestamp {
+        self.endpoint.now()
     }
 
     pub(super) fn last_reply(&self) -> Timestamp {

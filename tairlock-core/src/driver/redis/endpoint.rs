@@ -107,6 +107,8 @@ pub(super) struct Located {
     pub(super) ip: Option<IpAddr>,
     /// The credentials in `client`, if a callback has provided them.
     pub(super) issued: Option<Issued>,
+    /// The address by which the sentinels know the server.
+    pub(super) primary: Option<Address>,
 }
 
 /// One server, as all connections to it see it.
@@ -201,16 +203,15 @@ impl Endpoint {
             let reached = self.settings.access.reach(template, announced);
             reached.map_err(|error| connect_error(&error, &announced.to_string()))
         };
+        let mut primary = None;
         let (client, ip) = match &self.source {
             Source::Client(client) => (client.clone(), None),
             #[cfg(feature = "cluster")]
             Source::Announced(address, template) => reach(address, template)?,
             Source::Sentinels(watch, template) => {
-                let primary = watch.primary().await;
-                reach(
-                    &primary.map_err(|error| with_login_remedy(error, SENTINEL_LOGIN))?,
-                    template,
-                )?
+                let named = watch.primary().await;
+                let named = named.map_err(|error| with_login_remedy(error, SENTINEL_LOGIN))?;
+                reach(primary.insert(named), template)?
             }
             Source::Given(given) => {
                 let text = format!("the client has only {}, and can open no other", given.name());
@@ -219,7 +220,7 @@ impl Endpoint {
         };
         let (limit, patience) = (deadline.since(self.now()), self.timeouts().response / 2);
         let (client, issued) = self.login.client(&client, limit, patience).await?;
-        Ok(Located { client, ip, issued })
+        Ok(Located { client, ip, issued, primary })
     }
 
     /// Runs an attempt to connect when the backoff admits it. `connect` gets its deadline.

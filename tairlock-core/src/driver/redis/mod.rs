@@ -19,6 +19,8 @@ mod login;
 mod pool;
 mod primary_check;
 mod refusal;
+mod sentinel_link;
+mod sentinel_poll;
 mod sentinel_watch;
 mod server;
 mod subscriber;

@@ -10,16 +10,17 @@ use std::{
 };
 
 use event_listener::{Event, EventListener, Listener};
-use redis::{Client, Connection, ConnectionAddr, ConnectionLike, PubSub, RedisError, RedisResult};
+use redis::{Client, Connection, ConnectionAddr, PubSub, RedisError, RedisResult};
 
 use super::{
-    convert::{address, handshake_error, pipeline, reply, resp2},
+    convert::{address, handshake_error},
     login::{Access, Login},
+    sentinel_link::{connect, send},
+    sentinel_poll::SentinelPoll,
     tls::choose_cryptography,
 };
 use crate::{
-    BackendError, BackendErrorKind,
-    dialect::{self, Batch, Reply},
+    BackendError, BackendErrorKind, dialect,
     driver::io::{Io, timeout},
     proto::{Address, Failovers, PrimaryLookup, PrimaryView, SENTINEL_INTERVAL, SentinelViews},
     sync::lock_ignoring_poison,
@@ -32,7 +33,7 @@ use crate::{
 /// Each sentinel has a thread, so that a silent one delays no other. The thread asks its sentinel once a second, and at
 /// once when the sentinel announces a failover. Only the answer counts, never the announcement. The threads end within
 /// a second and a connect timeout after the drop.
-pub struct SentinelWatch(Arc<Shared>);
+pub struct SentinelWatch(Arc<Shared>, Box<SentinelPoll>);
 
 struct Shared {
     io: Arc<dyn Io>,
@@ -65,6 +66,7 @@ impl SentinelWatch {
         timeout: Duration,
     ) -> Self {
         let count = sentinels.len();
+        let poll = SentinelPoll::new(io, name.clone(), sentinels.clone(), access, timeout);
         let shared = Arc::new(Shared {
             views: Mutex::new(SentinelViews::new(name.clone(), count, timeout)),
             io: Arc::clone(io),
@@ -89,7 +91,7 @@ impl SentinelWatch {
                 shared.report(index, Err(error), io.now());
             }
         }
-        Self(shared)
+        Self(shared, Box::new(poll))
     }
 
     /// Returns the failovers of the primary, which every connection to it must follow.
@@ -106,6 +108,17 @@ impl SentinelWatch {
     pub(super) fn on_checked(&self, checked: &Address, has_failed: bool) {
         let replacement = lock_ignoring_poison(&self.0.views).on_checked(checked, has_failed);
         self.0.publish(replacement);
+    }
+
+    /// Returns whether the sentinels vouch for `primary` within `limit`, when they are asked now.
+    pub(super) async fn vouches_for(&self, primary: &Address, limit: Duration) -> bool {
+        let is_down = |index| lock_ignoring_poison(&self.0.views).is_down(index);
+        self.1.vouches_for(primary, is_down, limit).await
+    }
+
+    /// As [`SentinelPoll::priorities`].
+    pub(super) async fn priorities(&self) -> Result<Vec<(Address, u64)>, BackendError> {
+        self.1.priorities().await
     }
 
     /// As [`SentinelViews::tie`].
@@ -173,7 +186,7 @@ impl Shared {
             let watched = login.client_blocking(sentinel).and_then(|(sentinel, issued)| {
                 used = issued;
                 let failed = |error| login.explain(self.error(&error, &sentinel));
-                let mut questions = self.connect(&sentinel).map_err(failed)?;
+                let mut questions = connect(&sentinel, self.timeout).map_err(failed)?;
                 login.on_accepted();
                 match self.ask(index, &mut questions, &address) {
                     // It is reported already.
@@ -216,16 +229,9 @@ impl Shared {
         Ok(())
     }
 
-    fn connect(&self, sentinel: &Client) -> RedisResult<Connection> {
-        let connection = resp2(sentinel)?.get_connection_with_timeout(self.timeout)?;
-        connection.set_read_timeout(Some(self.timeout))?;
-        connection.set_write_timeout(Some(self.timeout))?;
-        Ok(connection)
-    }
-
     /// Returns a connection that receives the announcements; `None` if the sentinel refuses that.
     fn subscribe(&self, sentinel: &Client) -> Option<Connection> {
-        let mut connection = self.connect(sentinel).ok()?;
+        let mut connection = connect(sentinel, self.timeout).ok()?;
         let replies = send(&mut connection, &dialect::subscribe_failovers()).ok()?;
         dialect::is_subscribed(replies.first()).then_some(connection)
     }
@@ -269,11 +275,6 @@ impl Shared {
         }
         handshake_error(error, sentinel)
     }
-}
-
-fn send(connection: &mut Connection, batch: &Batch) -> RedisResult<Vec<Reply>> {
-    let commands = pipeline(batch).get_packed_pipeline();
-    Ok(connection.req_packed_commands(&commands, 0, batch.len())?.into_iter().map(reply).collect())
 }
 
 impl Drop for SentinelWatch {

@@ -19,7 +19,7 @@ use crate::{
         io::{BoxFuture, Executor},
     },
     op::PubSubChannel,
-    proto::{OnInvalidation, callers::QueueSupport},
+    proto::{Address, OnInvalidation, callers::QueueSupport},
     time,
 };
 
@@ -204,7 +204,12 @@ impl Backend for Server {
             let replies = connection?.send_batch(diagnostic_batch(&key), remaining).await?;
             let (round_trip, (capabilities, _)) =
                 (self.endpoint.now().since(sent), self.endpoint.last_opened());
-            let found = parse_diagnostics(&replies, &capabilities, sent_unix, round_trip);
+            let mut found = parse_diagnostics(&replies, &capabilities, sent_unix, round_trip);
+            if let Source::Sentinels(watch, _) = &self.endpoint.source {
+                let named = |(address, priority): (Address, _)| (address.to_string(), priority);
+                let listed = watch.priorities().await;
+                found.priorities = Some(listed.map(|it| it.into_iter().map(named).collect()));
+            }
             Ok(Examination::of_server(self.address(), found, confirm))
         })
     }

@@ -77,7 +77,7 @@ impl Tracking {
 async fn connect(
     endpoint: &Arc<Endpoint>,
     generation: Generation,
-    Located { client, ip, issued }: Located,
+    Located { client, ip, issued, .. }: Located,
     channel: Option<PubSubChannel>,
     on_invalidation: OnInvalidation,
     deadline: Timestamp,
@@ -100,7 +100,12 @@ async fn connect(
             (wire, None, None, channel)
         }
         None => {
-            let older = Located { client: resp2(&client).map_err(failed)?, ip, issued: None };
+            let older = Located {
+                client: resp2(&client).map_err(failed)?,
+                ip,
+                issued: None,
+                primary: None,
+            };
             let subscriber = InvalidationSubscriber::open(
                 &older.client,
                 endpoint.timeouts().connect,

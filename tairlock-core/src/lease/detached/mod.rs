@@ -98,7 +98,12 @@ impl DetachedLease {
         let number = |number: Option<u64>| number.map_or_else(String::new, |it| it.to_string());
         let time = |time: Option<Duration>| number(time.map(millis));
         let (acks, acks_timeout) = self.confirm.map_or_else(Default::default, |confirm| {
-            let scope = if confirm.is_aof() { 'f' } else { 'r' };
+            // Earlier releases read `r02` as 2 replicas, which is stricter, and would reject another letter.
+            let scope = match (confirm.is_aof(), confirm.accepts_connected()) {
+                (true, _) => "f",
+                (false, true) => "r0",
+                (false, false) => "r",
+            };
             (format!("{scope}{}", confirm.replica_count()), Some(confirm.effective_timeout()))
         });
         let HoldLimits { min, max } = self.hold;
@@ -148,7 +153,9 @@ impl DetachedLease {
         let confirm = match (acks.split_at_checked(1), time(acks_timeout)?) {
             _ if acks.is_empty() => None,
             (Some(("r", count)), Some(timeout)) => {
-                Some(Confirm::replicas(count.parse().ok()?).timeout(timeout))
+                let form =
+                    if count.starts_with('0') { Confirm::connected_of } else { Confirm::replicas };
+                Some(form(count.parse().ok()?).timeout(timeout))
             }
             (Some(("f", count)), Some(timeout)) => {
                 Some(Confirm::aof(count.parse().ok()?).timeout(timeout))
@@ -244,6 +251,14 @@ mod tests {
             assert!(text.bytes().all(|byte| byte.is_ascii_graphic()), "{text}");
             assert_eq!(text.parse(), Ok(lease));
         }
+    }
+
+    #[test]
+    fn connected_replicas_are_a_number_that_earlier_releases_read() {
+        let confirm = Some(Confirm::connected_of(2).timeout(Duration::from_millis(5)));
+        let lease = DetachedLease { confirm, ..detached() };
+        assert_eq!(lease.to_secret().split(':').nth(4), Some("r02"));
+        assert_eq!(lease.to_secret().parse(), Ok(lease));
     }
 
     fn with_permits(permits: Permits) -> DetachedLease {

@@ -42,9 +42,12 @@ use std::{sync::Arc, time::Duration};
 use event_listener::EventListener;
 
 use self::{limits::Limits, outage::Outage, outcome::AcquireOutcome, tokens::Tokens, wait::Wait};
-use super::{Channel, Event, GrantFacts, RequestId, StateMachine, Step, listener::REFUSED_PAUSE};
+use super::{
+    Channel, Event, GrantFacts, RequestId, StateMachine, Step, confirm::too_few_copies,
+    listener::REFUSED_PAUSE,
+};
 use crate::{
-    BackendError, BackendErrorKind, FenceRetention, Token,
+    BackendError, BackendErrorKind, Confirm, FenceRetention, Token,
     op::{MemberSet, Op, QueueEntry, Response, WaiterId},
     options::LockOptions,
     proto::callers::{Keys, LeaseTerms, LeaseTransfer, LineOutcome, NextStep, Ticket, Turn},
@@ -239,7 +242,7 @@ impl Acquire {
                 }
                 match self.stop_waiting() {
                     LineOutcome::Busy => self.run_out_of_time(now),
-                    LineOutcome::Failed(error) => self.finish(AcquireOutcome::Failed(error)),
+                    LineOutcome::Failed(error) => self.finish(AcquireOutcome::of_failure(error)),
                     // Neither "busy" nor an error is known to be true, so the caller makes one attempt, and joins no queue.
                     LineOutcome::Silent => {
                         self.wait.ask_at(now);
@@ -456,6 +459,11 @@ impl Acquire {
                 self.ask_at_once(now);
             }
             Ok(Response::OtherKind(found)) => self.finish(AcquireOutcome::OtherKind(found)),
+            Ok(Response::NotReplicated { acked, required, .. })
+                if self.request.terms.confirm.is_some_and(Confirm::accepts_connected) =>
+            {
+                self.on_unconfirmed(too_few_copies(acked, required), sent, now);
+            }
             Ok(Response::NotReplicated { acked, required, may_remain }) => {
                 if may_remain {
                     self.tokens.record_ambiguous(is_enter, sent);
@@ -607,6 +615,18 @@ impl Acquire {
         self.ask_at_once(now);
     }
 
+    /// Goes on with another token after a grant that was rolled back, because a failover ends within seconds.
+    ///
+    /// Even a token whose release was acknowledged may keep the lock busy: the promoted replica can have the grant without it.
+    fn on_unconfirmed(&mut self, error: BackendError, sent: Timestamp, now: Timestamp) {
+        self.tokens.record_ambiguous(self.wait.is_queued(), sent);
+        self.tokens.replace_blocking(now + self.request.terms.ttl.as_duration());
+        self.wait.queue().into_iter().for_each(|waiter| waiter.on_new_token());
+        self.ticket.record_error(&error);
+        self.error = Some(error);
+        self.ask_after_pause(now);
+    }
+
     fn on_error(&mut self, error: BackendError, sent: Timestamp, now: Timestamp) {
         self.ticket.record_error(&error);
         if error.is_ambiguous() {
@@ -693,7 +713,7 @@ impl Acquire {
 
     fn run_out_of_time(&mut self, now: Timestamp) {
         let outcome = match self.error.take() {
-            Some(error) => AcquireOutcome::Failed(error),
+            Some(error) => AcquireOutcome::of_failure(error),
             None if self.limits.waits() => AcquireOutcome::TimedOut {
                 waited: now.since(self.limits.began()),
                 never_expires: self.wait.never_expires(),

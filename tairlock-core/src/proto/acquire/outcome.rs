@@ -6,7 +6,7 @@ use crate::{
     BackendError, Error, LockKind, Operation,
     error::backend::BackendErrorKind,
     options::LockOptions,
-    proto::{Grant, GrantFacts},
+    proto::{Grant, GrantFacts, confirm::acknowledgements},
 };
 
 /// The result of an acquisition.
@@ -39,6 +39,14 @@ pub enum AcquireOutcome {
 }
 
 impl AcquireOutcome {
+    /// Returns the outcome of a wait whose last attempt has failed with `error`.
+    pub(super) fn of_failure(error: BackendError) -> Self {
+        match acknowledgements(&error) {
+            Some((acked, required)) => Self::NotReplicated { acked, required },
+            None => Self::Failed(error),
+        }
+    }
+
     /// Returns the grant of `request`.
     ///
     /// # Errors

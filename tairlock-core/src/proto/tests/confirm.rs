@@ -207,6 +207,32 @@ fn not_replicated_acquire_ends_without_retry() {
 }
 
 #[test]
+fn connected_replicas_are_tried_again_with_another_token() {
+    let request = request(3_000, 2_000).confirm(Confirm::connected_of(2));
+    let (mut machine, mut now, mut tokens) = (acquire(&request, at(0)), at(0), Vec::new());
+    let outcome = loop {
+        match machine.poll(now) {
+            Step::Send { id, op: Op::Confirmed(sent), .. } => {
+                let Op::Acquire { token, .. } = sent.op else { panic!("{sent:?}") };
+                assert!(!tokens.contains(&token), "a late release would delete this grant");
+                tokens.push(token);
+                let response = Response::NotReplicated { acked: 1, required: 2, may_remain: false };
+                machine.handle(Event::Reply(id, Ok(response)), now);
+            }
+            Step::Send { op, .. } => panic!("{op:?}"),
+            Step::Wait(until) => now = until,
+            Step::Done(outcome) => break outcome,
+        }
+    };
+    assert!(
+        matches!(outcome, AcquireOutcome::NotReplicated { acked: 1, required: 2 }),
+        "{outcome:?}"
+    );
+    assert_eq!(now, at(2_000));
+    assert_eq!(machine.orphaned_tokens(), tokens, "a promoted replica may have each of them");
+}
+
+#[test]
 fn wait_time_counts_against_the_lease() {
     let request = request(3_000, 2_000).confirm(confirm());
     let mut machine = acquire(&request, at(0));

@@ -2,6 +2,7 @@
 
 mod background;
 mod blocking;
+mod connected;
 mod ends;
 mod errors;
 mod forgotten;

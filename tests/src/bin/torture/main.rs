@@ -6,6 +6,7 @@
 mod bank;
 mod check;
 mod clock;
+mod failovers;
 mod history;
 mod ledger;
 mod nemesis;
@@ -56,6 +57,9 @@ struct Arguments {
     /// Lets the services lose the record of some payments, which the audit must find.
     #[arg(long, requires = "payments")]
     plant_double_payment: bool,
+    /// Takes payments under sentinels with each form of `confirm` in place of all that, through so many rounds of each fault.
+    #[arg(long, value_name = "ROUNDS", conflicts_with_all = ["payments", "transfers", "plant", "json", "check"])]
+    failovers: Option<usize>,
     /// The settings of a payment service that this program has started.
     #[arg(long, hide = true)]
     service: Option<String>,
@@ -84,6 +88,10 @@ fn main() -> ExitCode {
             &arguments.only,
             arguments.plant_double_payment,
         );
+        return if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    }
+    if let Some(rounds) = arguments.failovers {
+        let is_clean = failovers::run(rounds, seed(&arguments), &arguments.only);
         return if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     if let Some(transfers) = arguments.transfers {

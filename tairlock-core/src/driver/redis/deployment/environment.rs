@@ -3,7 +3,7 @@
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use super::settings::{Naming, TargetSettings};
-use crate::{ConfigError, driver::redis::url::unquoted, time::grammar};
+use crate::{ConfigError, Confirm, driver::redis::url::unquoted, time::grammar};
 
 /// The settings of a client that environment variables provide.
 #[derive(Debug)]
@@ -16,6 +16,8 @@ pub struct Environment {
     pub label: Option<String>,
     /// The timeout of a connect, and of each reply.
     pub timeout: Option<Duration>,
+    /// The confirmation of locks that set none themselves.
+    pub confirm: Option<Confirm>,
 }
 
 impl Environment {
@@ -49,7 +51,8 @@ impl Environment {
         let timeout = timeout
             .transpose()
             .map_err(|_| invalid("timeout", "is not a time; write for example 500ms or 2s"))?;
-        Ok(Self { target, prefix: text("prefix")?, label: text("label")?, timeout })
+        let confirm = read_confirm(&lookup)?;
+        Ok(Self { target, prefix: text("prefix")?, label: text("label")?, timeout, confirm })
     }
 }
 
@@ -58,4 +61,37 @@ impl Environment {
 pub fn is_on(value: &str) -> bool {
     let is_word = |word: &&str| word.eq_ignore_ascii_case(unquoted(value));
     !["", "0", "f", "false", "n", "no", "off"].iter().any(is_word)
+}
+
+/// Reads `TAIRLOCK_CONFIRM` through `lookup`.
+///
+/// # Errors
+/// [`ConfigError::Setting`] if it is invalid.
+pub fn read_confirm(
+    lookup: impl Fn(String) -> Option<OsString>,
+) -> Result<Option<Confirm>, ConfigError> {
+    let name = Naming::Variables.of("confirm");
+    let Some(value) = lookup(name.clone()).filter(|it| !it.is_empty()) else { return Ok(None) };
+    let flaw = match parse_confirm(&value.to_string_lossy()) {
+        Ok(confirm) if confirm != Confirm::replicas(0) => return Ok(Some(confirm)),
+        Ok(_) => "is 0, which confirms nothing; write at least 1, or `none`",
+        Err(remedy) => &format!("is no confirmation; {remedy}"),
+    };
+    Err(ConfigError::setting(format!("{name} {flaw}")))
+}
+
+/// Parses the value of `TAIRLOCK_CONFIRM` or of `--confirm`: `2`, `connected-of:2` or `none`.
+///
+/// # Errors
+/// The advice for a value that has none of these forms.
+pub fn parse_confirm(value: &str) -> Result<Confirm, &'static str> {
+    let value = unquoted(value);
+    let confirm = match value.strip_prefix("connected-of:") {
+        Some(all) => all.parse().ok().filter(|all| *all > 0).map(Confirm::connected_of),
+        None if value == "none" => Some(Confirm::none()),
+        None => value.parse().ok().map(Confirm::replicas),
+    };
+    confirm.ok_or(
+        "write a number of replicas, `connected-of:` and the number of all replicas, or `none`",
+    )
 }

@@ -9,7 +9,7 @@ mod settings;
 mod tests;
 mod url;
 
-pub use environment::{Environment, is_on};
+pub use environment::{Environment, is_on, parse_confirm, read_confirm};
 use redis::Client;
 pub use settings::{Naming, TargetSettings};
 

@@ -182,3 +182,18 @@ fn variables_choose_the_deployment() {
         (Some(Duration::from_millis(1500)), Some("a: "))
     );
 }
+
+#[test]
+fn variable_sets_either_form_of_confirmation() {
+    use crate::Confirm;
+
+    let confirm = |value| environment(&[("CONFIRM", value)]).map(|it| it.confirm);
+    assert_eq!(confirm(""), Ok(None));
+    assert_eq!(confirm("2"), Ok(Some(Confirm::replicas(2))));
+    assert_eq!(confirm("\"connected-of:2\"\r"), Ok(Some(Confirm::connected_of(2))));
+    assert_eq!(confirm("none"), Ok(Some(Confirm::none())));
+    for value in ["0", "-1", "true", "connected-of:0", "connected-of", " "] {
+        let text = confirm(value).unwrap_err().to_string();
+        assert!(text.contains("TAIRLOCK_CONFIRM is") && text.contains("`none`"), "{text}");
+    }
+}

@@ -1,0 +1,143 @@
+//! [`SentinelPoll`]: the questions that callers put to the sentinels, and the threads that send them.
+
+use std::{
+    io,
+    sync::{Arc, Mutex, Once, Weak},
+    time::Duration,
+};
+
+use event_listener::{Event, Listener as _};
+use redis::Client;
+
+use super::{login::Access, sentinel_link::SentinelLink};
+use crate::{
+    BackendError, BackendErrorKind, dialect,
+    driver::{
+        attempt::SharedAttempt,
+        io::{Io, finished, timeout},
+        lock,
+    },
+    proto::{Address, SENTINEL_INTERVAL, Vouching},
+};
+
+/// The idle time after which a connection is closed. One that a firewall has forgotten would cost a caller its timeout.
+const MAX_IDLE: Duration = SENTINEL_INTERVAL.saturating_mul(5);
+
+/// Asks the sentinels on demand.
+///
+/// The threads of the watch cannot do that, because they block on their subscriptions. So from the first question on, each
+/// sentinel has a second thread, which ends soon after the drop.
+pub(super) struct SentinelPoll {
+    io: Arc<dyn Io>,
+    name: String,
+    sentinels: Vec<Client>,
+    access: Access,
+    timeout: Duration,
+    shared: Arc<Shared>,
+    started: Once,
+}
+
+struct Shared {
+    vouching: Mutex<Vouching>,
+    requested: Event,
+    answered: Event,
+}
+
+impl SentinelPoll {
+    pub(super) fn new(
+        io: &Arc<dyn Io>,
+        name: String,
+        sentinels: Vec<Client>,
+        access: &Access,
+        timeout: Duration,
+    ) -> Self {
+        let vouching = Mutex::new(Vouching::new(sentinels.len()));
+        let shared = Arc::new(Shared { vouching, requested: Event::new(), answered: Event::new() });
+        let (io, access) = (Arc::clone(io), access.clone());
+        Self { io, name, sentinels, access, timeout, shared, started: Once::new() }
+    }
+
+    /// Returns whether the sentinels vouch for `primary` within `limit`, in answers to questions that are sent from now on.
+    pub(super) async fn vouches_for(
+        &self,
+        primary: &Address,
+        is_down: impl Fn(usize) -> bool,
+        limit: Duration,
+    ) -> bool {
+        self.started.call_once(|| self.start());
+        let request = lock(&self.shared.vouching).request();
+        self.shared.requested.notify(usize::MAX);
+        let verdict = async {
+            loop {
+                let answered = self.shared.answered.listen();
+                let verdict = lock(&self.shared.vouching).verdict(request, primary, &is_down);
+                match verdict {
+                    Some(verdict) => return verdict,
+                    None => answered.await,
+                }
+            }
+        };
+        timeout(&*self.io, limit, verdict).await.unwrap_or(false)
+    }
+
+    /// Returns the replicas with their priorities, as the first sentinel lists them that answers.
+    pub(super) async fn priorities(&self) -> Result<Vec<(Address, u64)>, BackendError> {
+        let (outcome, lead) = Arc::<SharedAttempt<_>>::default().join();
+        let (links, batch) = (self.links(), dialect::query_replicas(&self.name));
+        let ask = move || {
+            let mut found = Err(BackendError::new(BackendErrorKind::Config, "no sentinel was set"));
+            for mut link in links {
+                found = found.or_else(|_| dialect::parse_priorities(&link.ask(&batch)?));
+            }
+            lead.into_iter().for_each(|lead| lead.finish(found.clone()));
+        };
+        // Without a thread, the drop of the lead ends the attempt.
+        drop(spawn(ask));
+        finished(&outcome).await
+    }
+
+    fn links(&self) -> Vec<SentinelLink> {
+        let link = |sentinel: &Client| {
+            SentinelLink::new(sentinel.clone(), self.access.sentinel_login(&self.io), self.timeout)
+        };
+        self.sentinels.iter().map(link).collect()
+    }
+
+    fn start(&self) {
+        for (index, link) in self.links().into_iter().enumerate() {
+            let (shared, name) = (Arc::downgrade(&self.shared), self.name.clone());
+            // A sentinel without a thread never answers. Its veto is awaited all the same, so nothing is confirmed without it.
+            drop(spawn(move || serve(&shared, index, link, &name)));
+        }
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        self.requested.notify(usize::MAX);
+    }
+}
+
+/// Asks sentinel number `index` whenever a caller needs its answer.
+fn serve(shared: &Weak<Shared>, index: usize, mut link: SentinelLink, name: &str) {
+    let question = dialect::query_primary(name);
+    while let Some(shared) = shared.upgrade() {
+        let requested = shared.requested.listen();
+        let due = lock(&shared.vouching).due(index);
+        if let Some(request) = due {
+            let answer = link.ask(&question).ok().and_then(dialect::parse_testimony);
+            lock(&shared.vouching).on_answer(index, request, answer);
+            shared.answered.notify(usize::MAX);
+        } else {
+            drop(shared);
+            if requested.wait_timeout(MAX_IDLE).is_none() {
+                link.close();
+            }
+        }
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "redis-rs reads a blocking connection on a thread")]
+fn spawn(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    std::thread::Builder::new().name("tairlock-sentinel".into()).spawn(work).map(drop)
+}

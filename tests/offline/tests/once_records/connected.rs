@@ -1,0 +1,67 @@
+//! Runs with `Confirm::connected_of`, whose grant and whose *begun* outlast a time without replicas.
+
+use tairlock::{
+    Confirm, Error, Operation,
+    testing::{Fault, TestStore},
+};
+use tokio::task::JoinHandle;
+
+use crate::{Outcome, ms, next_caller, secs};
+
+/// Starts a run with a wait of 5 s, and removes its only replica before its grant, or between that and its *begun*.
+async fn without_replica(is_granted: bool) -> (TestStore, JoinHandle<Outcome>) {
+    let store = TestStore::new();
+    store.set_replicas(is_granted.into());
+    store.inject(Fault::slow(ms(20)).during(Operation::Read).times(2));
+    let client = store.machine_with("a", |it| it.confirm(Confirm::connected_of(2)));
+    let once = client.once("k").wait(secs(5));
+    let call = tokio::spawn(async move { once.run(|_| async { Ok(7) }).await });
+    store.advance(ms(30)).await;
+    store.assert_held("k");
+    store.set_replicas(0);
+    (store, call)
+}
+
+#[tokio::test]
+async fn run_begins_when_a_replica_is_back_and_survives_a_failover() {
+    for is_granted in [false, true] {
+        let (store, call) = without_replica(is_granted).await;
+        store.advance(secs(3)).await;
+        assert!(!call.is_finished());
+        store.set_replicas(1);
+        store.advance(secs(2)).await;
+        assert_eq!(call.await.unwrap().unwrap(), 7);
+        store.fail_over();
+        assert_eq!(next_caller(&store).await.unwrap(), 7);
+    }
+}
+
+#[tokio::test]
+async fn run_without_a_replica_for_its_whole_wait_leaves_nothing() {
+    for is_granted in [false, true] {
+        let (store, call) = without_replica(is_granted).await;
+        store.advance(secs(8)).await;
+        assert!(call.is_finished());
+        let refused = call.await.unwrap();
+        assert!(matches!(refused, Err(Error::NotReplicated { acked: 0, .. })), "{refused:?}");
+        store.assert_free("k");
+        assert_eq!(next_caller(&store).await.unwrap(), 99);
+    }
+}
+
+#[tokio::test]
+async fn close_ends_the_retries_of_begun() {
+    let store = TestStore::new();
+    store.replicate();
+    store.inject(Fault::slow(ms(20)).during(Operation::Read).times(2));
+    let client = store.machine_with("a", |it| it.confirm(Confirm::connected_of(2)));
+    let once = client.once::<u32>("k").wait(secs(600));
+    let call = tokio::spawn(async move { once.run(|_| async { Outcome::Ok(7) }).await });
+    store.advance(ms(30)).await;
+    store.set_replicas(0);
+    store.advance(secs(2)).await;
+    store.run(client.close()).await;
+    store.advance(secs(3)).await;
+    assert!(call.is_finished() && call.await.unwrap().is_err());
+    assert_eq!(next_caller(&store).await.unwrap(), 99);
+}

@@ -1,0 +1,152 @@
+//! `Confirm::connected_of`: the replicas that are connected confirm a write, if the sentinels vouch for the primary.
+
+use std::{thread, time::Duration};
+
+use redis::{Value, cmd};
+use tairlock::{Confirm, Error, doctor::Severity};
+use tairlock_tests::{
+    HANG_TIMEOUT, Server,
+    deployment::{Replicated, Sentinels, await_acks},
+    driver::{Driver, LockOptions, TestClient},
+    real_time::wait_until,
+    test_server::Endpoint,
+};
+
+use crate::{add, for_either_driver, patient, take};
+
+for_either_driver!(
+    lost_server_needs_a_majority_of_sentinels,
+    one_sentinel_vetoes_until_its_failover_ends,
+    all_replicas_are_required_without_sentinels,
+);
+
+const CONFIRM: Confirm = Confirm::connected_of(2);
+
+/// Returns a primary with two replicas, whose sentinels begin no failover by themselves.
+fn deployment() -> Sentinels {
+    let deployment = Sentinels::start(Server::redis7, 2).expect("sentinels");
+    for sentinel in deployment.sentinels() {
+        set(sentinel, "down-after-milliseconds", 600_000);
+        set(sentinel, "failover-timeout", 600_000);
+    }
+    let mut primary = deployment.servers()[0].cli();
+    cmd("PUBLISH").arg("in-sync").arg("").exec(&mut primary).expect("PUBLISH");
+    await_acks(&mut primary, 2).expect("replicas");
+    deployment
+}
+
+fn set(sentinel: &Server, option: &str, value: u32) {
+    let mut set = cmd("SENTINEL");
+    set.arg("SET").arg("main").arg(option).arg(value).exec(&mut sentinel.cli()).expect("SET");
+}
+
+fn kill_replica(deployment: &mut Sentinels) {
+    deployment.servers_mut()[2].kill();
+    wait_until("the link has closed", || {
+        let role = cmd("ROLE").query(&mut deployment.servers()[0].cli());
+        let (_, _, replicas): (Value, Value, Vec<Value>) = role.expect("ROLE");
+        replicas.len() == 1
+    });
+}
+
+fn client(driver: &dyn Driver, deployment: &Sentinels) -> Box<dyn TestClient> {
+    patient(driver, Endpoint::Sentinel(deployment.name().to_owned(), deployment.urls()))
+}
+
+/// Returns a lock whose replicas have time enough on a busy machine.
+fn lock(key: &str) -> LockOptions {
+    LockOptions::new(key).ttl(600_000).confirm(CONFIRM.timeout(HANG_TIMEOUT))
+}
+
+#[track_caller]
+fn assert_unconfirmed(client: &dyn TestClient, lock: &LockOptions) {
+    let error = client.acquire(lock).map(drop).expect_err("no confirmation");
+    assert!(matches!(error, Error::NotReplicated { acked: ..=1, required: 2, .. }), "{error}");
+}
+
+fn lost_server_needs_a_majority_of_sentinels(driver: &dyn Driver) {
+    let mut deployment = deployment();
+    let client = client(driver, &deployment);
+    drop(take(&*client, &lock("whole")));
+    deployment.servers()[2].pause();
+    assert_unconfirmed(
+        &*client,
+        &lock("silent").confirm(CONFIRM.timeout(Duration::from_millis(50))),
+    );
+    kill_replica(&mut deployment);
+    drop(take(&*client, &lock("one replica")));
+    deployment.sentinels_mut()[0].kill();
+    drop(take(&*client, &lock("two sentinels")));
+    deployment.sentinels_mut()[1].kill();
+    assert_unconfirmed(&*client, &lock("one sentinel"));
+}
+
+/// The replica refuses its promotion, so the failover stays at the step at which only its leader knows of it.
+fn one_sentinel_vetoes_until_its_failover_ends(driver: &dyn Driver) {
+    let mut deployment = deployment();
+    let client = client(driver, &deployment);
+    kill_replica(&mut deployment);
+    drop(take(&*client, &lock("before")));
+    let (primary, leader) = (&deployment.servers()[0], &deployment.sentinels()[2]);
+    let refuse = ["SETUSER", "default", "-slaveof", "-replicaof"];
+    cmd("ACL").arg(&refuse).exec(&mut deployment.servers()[1].cli()).expect("ACL");
+    wait_until("a failover begins", || {
+        cmd("SENTINEL").arg("FAILOVER").arg("main").exec(&mut leader.cli()).is_ok()
+    });
+
+    assert_unconfirmed(&*client, &lock("during"));
+    assert_eq!(cmd("EXISTS").arg("during").query(&mut primary.cli()), Ok(false));
+    let updater = tairlock_sync::Client::builder().sentinel("main", deployment.urls());
+    let updater = updater.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
+    let counter = updater.build().expect("a client").versioned::<u64>("n");
+    counter.create(&0).expect("created");
+    let updated = counter.clone().confirm(CONFIRM.timeout(HANG_TIMEOUT)).update(add);
+    assert!(matches!(updated, Err(Error::MaybeCommitted { .. })), "{updated:?}");
+    assert_eq!(counter.read().expect("read").map(|it| it.value), Some(1));
+
+    let waits = || {
+        let stats: String =
+            cmd("INFO").arg("commandstats").query(&mut primary.cli()).expect("INFO");
+        let calls = stats.split_once("cmdstat_wait:calls=").and_then(|it| it.1.split_once(','));
+        calls.expect("earlier calls").0.parse::<u64>().expect("a number")
+    };
+    let before = waits();
+    thread::scope(|scope| {
+        let waiters = ["a", "a", "b"].map(|key| {
+            let client = client.another();
+            scope.spawn(move || take(&*client, &lock(key).wait(600_000)).release())
+        });
+        wait_until("the callers try again", || waits() > before + 6);
+        assert!(!waiters.iter().any(|waiter| waiter.is_finished()));
+        set(leader, "failover-timeout", 1);
+    });
+}
+
+fn all_replicas_are_required_without_sentinels(driver: &dyn Driver) {
+    let servers = Replicated::start(Server::redis7, 2).expect("servers");
+    let client = patient(driver, Endpoint::Url(servers.primary().url()));
+    drop(take(&*client, &lock("whole")));
+    servers.link(1).cut();
+    assert_unconfirmed(&*client, &lock("cut").confirm(CONFIRM.timeout(Duration::from_millis(200))));
+}
+
+#[test]
+fn doctor_reports_unequal_priorities_and_a_missing_replica() {
+    let mut deployment = deployment();
+    let client = tairlock_sync::Client::builder().sentinel("main", deployment.urls());
+    let client = client.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
+    let client = client.confirm(CONFIRM).build().expect("a client");
+    let severity = |text| {
+        let findings = client.doctor().expect("a report").findings;
+        findings.iter().find(|it| it.reason.contains(text)).map(|it| it.severity)
+    };
+    assert_eq!(severity("replica-priority"), None);
+    let prefer = ["SET", "replica-priority", "1"];
+    cmd("CONFIG").arg(&prefer).exec(&mut deployment.servers()[1].cli()).expect("CONFIG");
+    // The sentinel would otherwise read the new priority within 10 s.
+    let refresh = ["DEBUG", "info-period", "100"];
+    cmd("SENTINEL").arg(&refresh).exec(&mut deployment.sentinels()[0].cli()).expect("DEBUG");
+    wait_until("the doctor notices", || severity("replica-priority") == Some(Severity::Critical));
+    kill_replica(&mut deployment);
+    assert_eq!(severity("1 of 2 replicas are connected"), Some(Severity::Warning));
+}
