@@ -13,6 +13,7 @@ use crate::{
     process::ForkDetector,
     proto::{Acquire, ValueCache, callers::Keys},
     time::Clock,
+    token::random_seed,
 };
 
 /// The state of a client that its locks, values and guards share.
@@ -119,7 +120,7 @@ impl ClientState {
     #[must_use]
     pub fn begin_acquire(&self, options: &LockOptions) -> Acquire {
         let (token, limit) = (self.next_token(options.label.as_ref()), self.timeouts.response);
-        Acquire::new(&self.keys, options, token, limit, self.next_seed(), self.clock.now())
+        Acquire::new(&self.keys, options, token, limit, self.counted_seed(), self.clock.now())
             .with_fence_retention(self.fence_retention)
     }
 
@@ -129,9 +130,17 @@ impl ClientState {
         Token::generate_by(label.unwrap_or(&self.label), &self.clock)
     }
 
-    /// Returns the seed for one state machine. No two are equal.
+    /// Returns the seed for one state machine, or for the ID of a write or a run.
+    ///
+    /// It comes from the operating system, unless a test must replay. With a counter, two copies of a machine's snapshot would
+    /// give their writes the same IDs, and one whose reply is lost would take the other's write for its own.
     #[must_use]
     pub fn next_seed(&self) -> u64 {
+        if self.clock.is_virtual() { self.counted_seed() } else { random_seed() }
+    }
+
+    /// Returns a seed that no other of this process equals. That is enough for the jitter of pauses.
+    fn counted_seed(&self) -> u64 {
         self.seed.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed)
     }
 }
@@ -145,9 +154,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn copies_of_a_client_give_their_writes_other_ids() {
+        let [one, copy] = [(); 2].map(|()| ClientState::new(ClientOptions::default(), 7));
+        assert_ne!(one.next_seed(), copy.next_seed());
+    }
+
+    #[test]
     fn forked_process_gets_a_closed_client_and_other_tokens() {
         let client = ClientState::new(ClientOptions::default(), 0);
-        // The next tokens of both processes would come from the same random bytes.
+        // A store of random bytes would be filled by now.
         _ = Token::generate(&Label::none());
         let file = std::env::temp_dir().join(format!("tairlock-fork-{}", process::id()));
         match fork().expect("a process") {

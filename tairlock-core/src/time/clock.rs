@@ -52,6 +52,11 @@ impl Clock {
         self.0.as_ref().map_or_else(super::unix_micros, |clock| clock.unix_micros())
     }
 
+    /// Returns whether a test moves the clock, and its run must replay.
+    pub(crate) const fn is_virtual(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Returns random bits for a run that replays; `None` if the operating system provides them.
     #[must_use]
     pub fn random(&self) -> Option<u128> {

@@ -1,15 +1,15 @@
 //! Random numbers: seeds from the operating system, and the generator of the state machines.
 
-use std::cell::RefCell;
-
 use uuid::Uuid;
 
-use crate::{process::ForkDetector, time::Clock};
+use crate::time::Clock;
 
 /// Returns a seed from the operating system's randomness, for a state machine that takes one.
 #[must_use]
 pub fn random_seed() -> u64 {
-    uuid().as_u64_pair().0
+    // Each half has a few fixed bits, at different places.
+    let (high, low) = uuid().as_u64_pair();
+    high ^ low
 }
 
 /// Returns a seed for a client with `clock`. A test's clock provides the seeds of a run that replays.
@@ -19,42 +19,17 @@ pub fn seed_by(clock: &Clock) -> u64 {
     clock.random().map_or_else(random_seed, |bits| bits as u64)
 }
 
-/// Random bytes of the operating system for 32 UUIDs, so that not every token costs a system call.
-struct RandomBytes {
-    bytes: [u8; 32 * UUID_BYTES],
-    used: usize,
-    /// Tells a forked process, whose tokens would otherwise be those of its parent.
-    fork: ForkDetector,
-}
-
-const UUID_BYTES: usize = 16;
-
-thread_local! {
-    static RANDOM_BYTES: RefCell<RandomBytes> = RefCell::new(RandomBytes {
-        bytes: [0; _],
-        used: usize::MAX,
-        fork: ForkDetector::default(),
-    });
-}
-
 /// Returns a version 4 UUID, which is unique in the world.
+///
+/// Its bytes come from the operating system at this moment. Otherwise: a machine's snapshot has bytes that were drawn in advance,
+/// two copies of it send the same token, and the second takes the first one's key for its own grant. `Uuid::new_v4` keeps such
+/// bytes if any crate of the program enables `fast-rng`, so it only serves where the operating system has refused.
 #[expect(clippy::disallowed_methods, reason = "a token must be unique in the world")]
 pub(super) fn uuid() -> Uuid {
-    let random = |random: &RefCell<RandomBytes>| random.borrow_mut().next();
-    // Neither fails, but on a thread that ends.
-    RANDOM_BYTES.try_with(random).ok().flatten().unwrap_or_else(Uuid::new_v4)
-}
-
-impl RandomBytes {
-    /// Returns the next UUID; `None` if the operating system gives no random bytes.
-    fn next(&mut self) -> Option<Uuid> {
-        if self.used >= self.bytes.len() || self.fork.is_forked() {
-            getrandom::fill(&mut self.bytes).ok()?;
-            (self.used, self.fork) = (0, ForkDetector::default());
-        }
-        let bytes = self.bytes[self.used..].first_chunk::<UUID_BYTES>()?;
-        self.used += UUID_BYTES;
-        Some(uuid::Builder::from_random_bytes(*bytes).into_uuid())
+    let mut bytes = [0; 16];
+    match getrandom::fill(&mut bytes) {
+        Ok(()) => uuid::Builder::from_random_bytes(bytes).into_uuid(),
+        Err(_) => Uuid::new_v4(),
     }
 }
 
