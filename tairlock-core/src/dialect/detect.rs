@@ -6,6 +6,34 @@ use crate::{BackendError, BackendErrorKind, Key};
 /// The hint for a server at its limit of clients.
 pub(crate) const TOO_MANY_CLIENTS: &str = "raise `maxclients`, or open fewer connections";
 
+/// Adds the remedy to a reply by which a server refuses a connection. Any other error stays as it is.
+pub(crate) fn with_admission_hint(reply: BackendError) -> BackendError {
+    let text = reply.to_string().to_ascii_lowercase();
+    let hint = match reply.kind() {
+        BackendErrorKind::Unreachable if text.contains("max number") => TOO_MANY_CLIENTS,
+        BackendErrorKind::Unreachable if text.contains("protected mode") => {
+            "give the server a password, and pass it in the URL"
+        }
+        BackendErrorKind::Unreachable
+            if text.contains("illegal address") || text.contains("whitelist") =>
+        {
+            "add this client's IP address to the whitelist of the instance"
+        }
+        _ => return reply,
+    };
+    reply.with_hint(hint)
+}
+
+/// Returns the reason for which a server has refused a connection, if it answered `PING` with `error` and then closed it.
+///
+/// Returns `None` if the error is only about the command, or about the login.
+pub(crate) fn refusal_in(error: &BackendError) -> Option<BackendError> {
+    use BackendErrorKind::{Auth, Permission, Unreachable, Unsupported};
+
+    let refuses = !matches!(error.kind(), Auth | Permission | Unsupported);
+    refuses.then(|| with_admission_hint(BackendError::new(Unreachable, error.to_string())))
+}
+
 /// Returns the command that selects database `db`, for a driver whose client library does not select it.
 #[must_use]
 pub fn select(db: u64) -> Command {
@@ -173,7 +201,7 @@ pub(super) fn check(replies: &[Reply]) -> Result<(), BackendError> {
             }
             // The server closes the connection next, which must not be blamed on a probe.
             Reply::Error(error) if error.kind() == BackendErrorKind::Unreachable => {
-                return Err(error.clone().with_hint(TOO_MANY_CLIENTS));
+                return Err(with_admission_hint(error.clone()));
             }
             reply if reply.is_queued() => return Err(in_transaction()),
             _ => {}

@@ -7,7 +7,7 @@ use std::sync::{
 
 use super::{
     Batch, Capabilities, Detection, OpKind, Reply,
-    detect::{check, ping},
+    detect::{check, ping, refusal_in},
 };
 use crate::{BackendError, CommandSet, Key};
 
@@ -49,6 +49,8 @@ pub struct ConnectionDetection<'a> {
     probes: Option<(Detection, Batch)>,
     /// Whether `PING` is still to be sent. A connection that ends there was not ended by a probe.
     pings: bool,
+    /// The server's error in reply to `PING`. If it then closes the connection, it has not admitted the client.
+    refusal: Option<BackendError>,
 }
 
 impl Detector {
@@ -81,7 +83,7 @@ impl Detector {
             ),
         });
         let pings = closed > 0 || probes.is_none();
-        ConnectionDetection { detector: self, closed, probes, pings }
+        ConnectionDetection { detector: self, closed, probes, pings, refusal: None }
     }
 
     /// Sets the number of closed connections, unless another connection did. All that broke at the same time count as one.
@@ -114,6 +116,9 @@ impl ConnectionDetection<'_> {
             Some(_) if self.pings => {
                 check(replies)?;
                 self.pings = false;
+                if let [Reply::Error(error)] = replies {
+                    self.refusal = refusal_in(error);
+                }
                 Ok(None)
             }
             Some((detection, _)) => {
@@ -129,11 +134,20 @@ impl ConnectionDetection<'_> {
         }
     }
 
+    /// Returns the server's reason for closing the connection, if it gave one.
+    #[must_use]
+    pub const fn refusal(&self) -> Option<&BackendError> {
+        self.refusal.as_ref()
+    }
+
     /// Records that the connection was closed in place of a reply. Returns whether another connection may be spared that,
     /// so that the driver must open one at once.
+    ///
+    /// Only a connection that was admitted counts. Otherwise: a whitelist refuses four connections, the client takes Tair for a
+    /// limited proxy, the operator admits it, and it stores hashes under the keys at which others expect TairStrings.
     #[must_use]
     pub fn on_closed(&self) -> bool {
-        if self.pings || self.closed == MAX_LISTED {
+        if self.pings || self.refusal.is_some() || self.closed == MAX_LISTED {
             return false;
         }
         self.detector.count_closed(self.closed, self.closed + 1);
@@ -201,6 +215,21 @@ mod tests {
         let mut next = start();
         assert!(next.on_replies(&[Reply::Error(full)]).is_err());
         assert!(!next.on_closed());
+    }
+
+    #[test]
+    fn refusal_in_unknown_words_is_no_closing_proxy() {
+        let detector = Detector::new(DetectionOptions::default());
+        let start = || detector.start(Some(Key::new("unused").unwrap()));
+        assert!(start().on_closed());
+        let refused = [Reply::Error(BackendError::from_server("ERR", "go away"))];
+        for _ in 0..Detector::MAX_CLOSED {
+            let mut next = start();
+            assert!(next.on_replies(&refused).unwrap().is_none());
+            assert!(!next.on_closed());
+            assert_eq!(next.refusal().unwrap().to_string(), "ERR go away");
+        }
+        assert_eq!(detector.closed.load(Ordering::Relaxed), 1);
     }
 
     #[test]

@@ -13,7 +13,9 @@ pub(super) fn hint(error: &BackendError, op: OpKind, index: usize, key: &Key) ->
     let text = match error.kind() {
         BackendErrorKind::Permission => return Some(grant(op, index, key)),
         BackendErrorKind::WrongType if is_value => {
-            "use another key, or a prefix of your own, or remove what is there"
+            // The key may be the record of a payment, which another client has stored as another type.
+            "if tairlock has written the key, give all of its clients the same `command_set`; otherwise use another key, \
+             or a prefix of your own"
         }
         BackendErrorKind::WrongType => {
             "a lock needs a key of its own; use another key, or a prefix of your own"

@@ -57,6 +57,9 @@ const BEGINNINGS: &[(&str, BackendErrorKind)] = &[
     ("readonly", ReadOnly),
     (SCRIPT_CHECK, Unsupported),
     ("max number of clients", Unreachable),
+    // Tair's IP whitelist.
+    ("illegal address", Unreachable),
+    ("client ip is not in whitelist", Unreachable),
     ("db index is out of range", Config),
     ("select is not allowed", Config),
     ("key should be of string type", WrongType),
@@ -113,6 +116,8 @@ fn refusal_by_code(code: &str) -> Option<BackendErrorKind> {
     Some(match code {
         "NOAUTH" | "WRONGPASS" => Auth,
         "NOPERM" => Permission,
+        // Protected mode.
+        "DENIED" => Unreachable,
         // A server that becomes a replica ends a `WAIT` with UNBLOCKED.
         "READONLY" | "NOREPLICAS" | "NOWRITE" | "MISCONF" | "UNBLOCKED" => ReadOnly,
         "LOADING" | "BUSY" | "MASTERDOWN" => NotReady,

@@ -14,8 +14,8 @@ use redis::{Client, RedisError};
 use super::{
     Dial, Wire,
     convert::{
-        address, handshake_error, refuses_hello, resp2, speaks_resp3, unused_key, with_limit_hint,
-        without_database, without_echo, without_lib_name,
+        address, handshake_error, refuses_hello, resp2, speaks_resp3, unused_key, without_database,
+        without_echo, without_lib_name,
     },
     endpoint::{Endpoint, Located, Source, unsent},
     login::Issued,
@@ -25,7 +25,9 @@ use super::{
 };
 use crate::{
     BackendError, BackendErrorKind, dialect,
-    dialect::{Batch, Capabilities, ConnectionDetection, Exchange, Reply},
+    dialect::{
+        Batch, Capabilities, ConnectionDetection, Exchange, Reply, detect::with_admission_hint,
+    },
     driver::{
         attempt::SharedAttempt,
         backend::{Call, Connection},
@@ -160,6 +162,9 @@ impl RedisConnection {
                 Err(error) if error.kind() == BackendErrorKind::Unreachable => error,
                 Err(error) => return Err(error),
             };
+            if let Some(refusal) = detection.refusal() {
+                return Err(refusal.clone());
+            }
             if matches!(&endpoint.source, Source::Given(given) if !given.reconnects()) {
                 let text = format!(
                     "{error}; this connection does not reconnect, so pass a URL or a `ConnectionManager` instead; \
@@ -541,7 +546,7 @@ pub(super) async fn select_database(
                  otherwise remove the database from the URL"
             )))
         }
-        Some(Reply::Error(error)) => Err(with_limit_hint(error)),
+        Some(Reply::Error(error)) => Err(with_admission_hint(error)),
         _ => Ok(()),
     });
     selected.map_err(|error| error.with_address(&address(info)))

@@ -6,18 +6,18 @@ use redis::{Client, RedisConnectionInfo, RedisResult, Value};
 
 use super::convert::{address, connect_error, pipeline, server_error};
 use crate::{
-    BackendError, BackendErrorKind,
-    dialect::{self, Batch, detect::TOO_MANY_CLIENTS},
+    BackendError,
+    dialect::{self, Batch, detect::refusal_in},
 };
 
 /// Returns the reason for which the server of `client` refuses connections; `None` if it gives none within `timeout`.
 ///
-/// A server at its limit of clients sends an error in place of the first reply, and closes the connection. After a longer
+/// A server at its limit of clients, or one that does not admit the client's address, sends an error in place of the first reply, and closes the connection. After a longer
 /// batch that looks like a broken connection. This function blocks the thread.
 #[must_use]
 pub fn refusal(client: &Client, timeout: Duration) -> Option<BackendError> {
     match first_reply(client, &dialect::ping(), timeout) {
-        Ok(reply) => too_many_clients(client, reply),
+        Ok(reply) => reason_in(client, reply),
         // In TLS 1.3, a server rejects the client's certificate after the client has finished its handshake.
         Err(error) if error.to_string().contains("alert") => {
             Some(connect_error(&error, &address(client.get_connection_info())))
@@ -26,12 +26,9 @@ pub fn refusal(client: &Client, timeout: Duration) -> Option<BackendError> {
     }
 }
 
-fn too_many_clients(client: &Client, reply: Value) -> Option<BackendError> {
+fn reason_in(client: &Client, reply: Value) -> Option<BackendError> {
     let Value::ServerError(error) = reply else { return None };
-    let error = server_error(&error);
-    let text = format!("{}: {error}", address(client.get_connection_info()));
-    let refuses = error.kind() == BackendErrorKind::Unreachable;
-    refuses.then(|| BackendError::new(error.kind(), text).with_hint(TOO_MANY_CLIENTS))
+    Some(refusal_in(&server_error(&error))?.with_address(&address(client.get_connection_info())))
 }
 
 /// Returns the reply to `command`, the first of a new connection.
@@ -49,14 +46,15 @@ fn first_reply(client: &Client, command: &Batch, timeout: Duration) -> RedisResu
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::dialect::detect::TOO_MANY_CLIENTS;
 
     #[test]
-    fn only_the_limit_of_clients_is_a_refusal() {
+    fn every_error_but_that_of_a_login_is_a_refusal() {
         let client = Client::open("redis://a").unwrap();
-        let reason =
-            |reply: &[u8]| too_many_clients(&client, redis::parse_redis_value(reply).unwrap());
+        let reason = |reply: &[u8]| reason_in(&client, redis::parse_redis_value(reply).unwrap());
         let text = reason(b"-ERR max number of clients reached\r\n").unwrap().to_string();
         assert_eq!(text, format!("a:6379: ERR max number of clients reached; {TOO_MANY_CLIENTS}"));
+        assert_eq!(reason(b"-ERR go away\r\n").unwrap().to_string(), "a:6379: ERR go away");
         assert_eq!(reason(b"-WRONGPASS invalid username-password pair\r\n"), None);
     }
 }

@@ -119,15 +119,7 @@ fn login_error(error: &RedisError) -> BackendError {
     if error.code().is_none() || reply.kind() == BackendErrorKind::Auth {
         return BackendError::new(BackendErrorKind::Auth, REJECTED);
     }
-    with_limit_hint(reply)
-}
-
-/// Adds the remedy to a reply of the handshake, if it is that of a server at its limit of clients.
-pub(super) fn with_limit_hint(reply: BackendError) -> BackendError {
-    match reply.kind() {
-        BackendErrorKind::Unreachable => reply.with_hint(dialect::detect::TOO_MANY_CLIENTS),
-        _ => reply,
-    }
+    dialect::detect::with_admission_hint(reply)
 }
 
 /// As [`connect_error`], for a connection that has sent the password of `client`.
