@@ -113,8 +113,12 @@ async fn acquire_next(
     guards: &mut Vec<Guard>,
 ) -> Result<(), Error> {
     let ClientState { clock, label, .. } = &client.state;
-    let (mut together, mut calls, mut begun) = (Together::default(), Vec::new(), Vec::new());
+    let (mut together, mut calls, mut begun) =
+        (Together::default(), Vec::<AcquireCall<'_>>::new(), Vec::new());
     for options in locks.take_while(|options| !is_held_by_caller(client, options)) {
+        if calls.first().is_some_and(|first| !may_accompany(first, &options)) {
+            break;
+        }
         let call = AcquireCall::new(client, &options);
         let is_added = together.add(&mut lock(call.machine()), clock.now());
         if is_added || calls.is_empty() {
@@ -143,6 +147,17 @@ async fn acquire_next(
         guards.push(acquired?);
     }
     Ok(())
+}
+
+/// Returns whether the first attempt of `next` may share a request with that of `first`.
+///
+/// Nodes execute their parts of a request in any order. Two callers without a wait could each get one key, find the other busy,
+/// and both give up. So they ask one node after the other. Until the client has connected, it does not know the nodes.
+fn may_accompany(first: &AcquireCall<'_>, next: &LockOptions) -> bool {
+    let backend = &first.client.backend;
+    !next.wait.is_zero()
+        || (backend.open_connection(ConnectionRole::Commands).is_some()
+            && backend.node_of(&first.key) == backend.node_of(&next.key))
 }
 
 /// Returns whether an enclosing call holds the lock, so that the caller shares its lease or fails.

@@ -22,7 +22,31 @@ for_each_driver!(
     transient_cluster_errors_are_retried,
     no_cluster_and_unreachable_are_distinct_errors,
     cluster_acl_rules_of_the_readme_suffice,
+    one_caller_without_a_wait_wins_free_keys,
 );
+
+fn one_caller_without_a_wait_wins_free_keys(driver: &dyn Driver) {
+    let cluster = cluster_of(Server::redis7);
+    let clients = [(); 4].map(|()| crate::patient(driver, Endpoint::Cluster(cluster.urls())));
+    let (tags, barrier) = ([0, 1, 2].map(|at| key_at(&cluster, at)), std::sync::Barrier::new(4));
+    for round in 0..50 {
+        let locks =
+            tags.each_ref().map(|tag| LockOptions::new(format!("{{{tag}}}{round}")).wait(0));
+        let winners = std::thread::scope(|scope| {
+            let callers = clients.each_ref().map(|client| {
+                scope.spawn(|| {
+                    barrier.wait();
+                    let acquired = client.acquire_all(&locks);
+                    // The winner keeps its locks until all have tried.
+                    barrier.wait();
+                    acquired.inspect_err(|error| assert!(error.is_busy(), "{error}")).is_ok()
+                })
+            });
+            callers.map(|caller| usize::from(caller.join().expect("no panic")))
+        });
+        assert_eq!(winners.iter().sum::<usize>(), 1, "round {round}");
+    }
+}
 
 /// Keys with any braces, and with every byte.
 fn fence_and_value_share_the_slot_of_any_key(driver: &dyn Driver) {
