@@ -3,7 +3,7 @@
 use std::{convert::Infallible, env, path::PathBuf, time::Duration};
 
 use clap::{Arg, Args};
-use tairlock_core::driver::redis::deployment::{Naming, TargetSettings, is_on};
+use tairlock_core::driver::redis::deployment::{Naming, TargetSettings, is_on, unquoted};
 
 use super::time::duration;
 
@@ -130,7 +130,7 @@ pub(crate) struct TargetArguments {
         env = "TAIRLOCK_TIMEOUT", hide_env_values = true,
         value_name = "TIME",
         default_value = "1s",
-        value_parser = duration
+        value_parser = |text: &str| duration(unquoted(text))
     )]
     pub(crate) timeout: Duration,
 }

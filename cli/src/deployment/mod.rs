@@ -10,15 +10,12 @@ use tairlock_core::{
     client::url_options::UrlOptions,
     driver::redis::{
         address,
-        deployment::{Deployment as Servers, read_confirm},
+        deployment::{Deployment as Servers, padding_warnings, prefix_flag_warning, read_confirm},
         tls::choose_cryptography,
     },
 };
 
-use crate::{
-    arguments::TargetArguments,
-    output::{report, shown},
-};
+use crate::{arguments::TargetArguments, output::report};
 pub(crate) use nodes::NodeConnection;
 
 /// The servers, by the way in which they work together.
@@ -45,9 +42,12 @@ impl Deployment {
 
     fn parse(arguments: &TargetArguments) -> Result<Self, ConfigError> {
         choose_cryptography();
+        warn_of_padding(&arguments.prefix);
         let mut options = UrlOptions::default();
         let servers = arguments.settings().open(&mut options)?;
-        warn(options.check(arguments.prefix.as_bytes())?, &arguments.prefix);
+        if let Some(ignored) = options.check(arguments.prefix.as_bytes())? {
+            report(&format!("a part of the server's address is ignored: {ignored}"));
+        }
         Ok(match servers {
             Servers::Server(server) => Self::Server(server),
             Servers::Cluster(seeds) => Self::Cluster(seeds),
@@ -68,18 +68,11 @@ impl Deployment {
     }
 }
 
-/// Reports what the arguments probably do not mean.
-fn warn(ignored: Option<String>, prefix: &str) {
-    if let Some(ignored) = ignored {
-        report(&format!("a part of the server's address is ignored: {ignored}"));
-    }
-    // It is not trimmed, because running programs with the same setting have their locks under it.
-    if prefix.trim() != prefix {
-        report(&format!(
-            "the prefix \"{}\" has white space, which is part of every key",
-            shown(prefix)
-        ));
-    }
+/// Reports quotes and white space around the values of variables, and around a `prefix` that no variable has set.
+fn warn_of_padding(prefix: &str) {
+    let is_flag = env::var_os("TAIRLOCK_PREFIX").is_none_or(|variable| variable != prefix);
+    let of_flag = prefix_flag_warning(prefix).filter(|_| is_flag);
+    padding_warnings(env::var_os).iter().chain(&of_flag).for_each(|warning| report(warning));
 }
 
 /// Connects to the servers that the arguments name.

@@ -18,8 +18,9 @@ fn typed_address_names_the_same_lock() {
     let holder = holder.start(&["run", "pay", "--", "sh", "-c", "echo ready; exec sleep 600"]);
     assert_eq!(holder.line(), "ready");
     let ignored = "tairlock: a part of the server's address is ignored: the option `timeout`\n";
+    let quoted = "tairlock: TAIRLOCK_URL has quotes around its value; tairlock ignores that\n";
     for (url, warning) in [
-        (format!("\u{feff}\"REDIS://:s3c retpw@{at}/3\"\r\n"), ""),
+        (format!("\u{feff}\"REDIS://:s3c retpw@{at}/3\"\r\n"), quoted),
         (format!("redis://:s3c retpw@{at}/3?db=3&timeout=5"), ignored),
     ] {
         let mut command = Command::new(TAIRLOCK);
@@ -113,4 +114,22 @@ fn listing_ignores_a_stray_sentinel() {
     let hosts = sentinels.each_ref().map(|sentinel| sentinel.addr().to_string()).join(",");
     let listed = Cli::new(&format!("redis-sentinel://{hosts}#main")).output(&["ls", "--json"]);
     assert_eq!(listed.json().iter().map(|lock| &lock["key"]).collect::<Vec<_>>(), ["job"]);
+}
+
+#[test]
+fn quoted_prefix_is_reported_and_keeps_its_bytes() {
+    let (server, cli) = crate::fixtures::server();
+    let mut command = Command::new(TAIRLOCK);
+    command.args(["run", "job", "--once", "true"]);
+    let ran = cli
+        .prepare(&mut command)
+        .env("TAIRLOCK_PREFIX", "\"shop:\"")
+        .env("TAIRLOCK_TIMEOUT", "\"1m\"")
+        .output()
+        .expect("a process");
+    let stderr = String::from_utf8_lossy(&ran.stderr);
+    let warning = "TAIRLOCK_PREFIX has quotes around its value; that is a part of every key";
+    assert!(ran.status.success() && stderr.matches(warning).count() == 1, "{ran:?}");
+    let record = redis::cmd("EXISTS").arg("\"shop:\"job:tairlock:once").query(&mut server.cli());
+    assert_eq!(record, Ok(true));
 }

@@ -27,7 +27,7 @@ const REMEDIES: [(&[&str], &str); 10] = [
     (
         &["certificate"],
         "the server's certificate is not trusted: pass that of the authority which signed it in a `redis::Client`, or \
-         by `--ca`",
+         by `--ca` or `TAIRLOCK_CA`",
     ),
     (
         &["corrupt message", "wrong version number", "packet length too long"],

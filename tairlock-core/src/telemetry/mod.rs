@@ -20,6 +20,8 @@ mod update;
 #[cfg(not(feature = "metrics"))]
 use metrics_noop as metrics;
 
+#[cfg(feature = "redis")]
+pub(crate) use self::trace::log_padded_variable;
 pub(crate) use self::trace::{
     SpanGuard, log_ignored_options, log_nested_write, log_skipped, log_unreportable,
 };

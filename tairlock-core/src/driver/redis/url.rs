@@ -51,7 +51,8 @@ pub(super) fn client(info: ConnectionInfo) -> Result<Client, ConfigError> {
 }
 
 /// Returns `text` without the spaces, the byte order mark and the quotes that a file of settings leaves around it.
-pub(super) fn unquoted(text: &str) -> &str {
+#[must_use]
+pub fn unquoted(text: &str) -> &str {
     let text = text.trim_matches(is_padding);
     let inner = ['"', '\''].iter().find_map(|&mark| text.strip_prefix(mark)?.strip_suffix(mark));
     inner.map_or(text, |inner| inner.trim_matches(is_padding))

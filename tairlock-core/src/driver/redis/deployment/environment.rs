@@ -2,8 +2,14 @@
 
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
-use super::settings::{Naming, TargetSettings};
-use crate::{ConfigError, Confirm, driver::redis::url::unquoted, time::grammar};
+use super::{
+    padding::padding_warnings,
+    settings::{Naming, TargetSettings},
+};
+use crate::{
+    ConfigError, Confirm, driver::redis::url::unquoted, telemetry::log_padded_variable,
+    time::grammar,
+};
 
 /// The settings of a client that environment variables provide.
 #[derive(Debug)]
@@ -26,6 +32,7 @@ impl Environment {
     /// # Errors
     /// [`ConfigError::Setting`] with the name of a variable that is invalid, and without its value.
     pub fn read(lookup: impl Fn(String) -> Option<OsString>) -> Result<Self, ConfigError> {
+        padding_warnings(&lookup).iter().for_each(|warning| log_padded_variable(warning));
         let naming = Naming::Variables;
         let invalid =
             |setting, flaw| ConfigError::setting(format!("{} {flaw}", naming.of(setting)));
@@ -47,7 +54,8 @@ impl Environment {
             cert: path("cert"),
             cert_key: path("cert-key"),
         };
-        let timeout = text("timeout")?.map(|text| grammar::parse(&text).map(|parsed| parsed.time));
+        let timeout =
+            text("timeout")?.map(|text| grammar::parse(unquoted(&text)).map(|parsed| parsed.time));
         let timeout = timeout
             .transpose()
             .map_err(|_| invalid("timeout", "is not a time; write for example 500ms or 2s"))?;

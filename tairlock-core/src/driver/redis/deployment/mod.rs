@@ -3,6 +3,7 @@
 #[cfg(feature = "ring")]
 mod certificate_files;
 mod environment;
+mod padding;
 mod secret_file;
 mod settings;
 #[cfg(test)]
@@ -10,10 +11,12 @@ mod tests;
 mod url;
 
 pub use environment::{Environment, is_on, parse_confirm, read_confirm};
+pub use padding::{padding_warnings, prefix_flag_warning};
 use redis::Client;
 pub use settings::{Naming, TargetSettings};
 
-use super::url::{deployment_scheme, open, unquoted};
+pub use super::url::unquoted;
+use super::url::{deployment_scheme, open};
 use crate::{ConfigError, client::url_options::UrlOptions};
 
 /// Parses the address that a builder was given, once all of its options are known.

@@ -7,6 +7,7 @@ use std::{
     sync::Mutex,
 };
 
+use super::padding::padding_of;
 use crate::{ConfigError, driver::lock, key::escape::Escaped};
 
 /// A file that a setting names.
@@ -63,6 +64,12 @@ impl SecretFile {
 
     /// People put the secret itself where its path belongs. So the value is shown only if it leads into a directory that exists.
     fn unreadable(&self, error: &io::Error) -> ConfigError {
+        if let Some(padding) = padding_of(&self.path.to_string_lossy()) {
+            return ConfigError::setting(format!(
+                "the file of {} cannot be read: {error}; pass its path, without {padding} around it",
+                self.setting
+            ));
+        }
         let is_known = |path: &Path| path.parent().is_some() && path.exists();
         if self.path.ancestors().any(is_known) {
             return self

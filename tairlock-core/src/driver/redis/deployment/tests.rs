@@ -197,3 +197,31 @@ fn variable_sets_either_form_of_confirmation() {
         assert!(text.contains("TAIRLOCK_CONFIRM is") && text.contains("`none`"), "{text}");
     }
 }
+
+#[test]
+fn padding_of_every_variable_is_named_without_its_value() {
+    let names = std::cell::RefCell::new(std::collections::BTreeSet::new());
+    _ = Environment::read(|name| {
+        names.borrow_mut().insert(name);
+        None
+    });
+    for name in names.into_inner() {
+        let warnings = |value: &str| padding_warnings(|it| (it == name).then(|| value.into()));
+        assert!(warnings("s3c retpw").is_empty());
+        for (value, padding) in [
+            ("\"s3c\"\r", "quotes"),
+            ("''", "quotes"),
+            ("s3c\r", "a carriage return"),
+            (" s3c", "white space"),
+        ] {
+            let [warning] = &warnings(value)[..] else { panic!("{name}: {value:?}") };
+            assert!(warning.starts_with(&format!("{name} has {padding} around")), "{warning}");
+            assert!(!warning.contains("s3c"), "{warning}");
+        }
+    }
+    let read = environment(&[("PREFIX", "\"shop:\"\r"), ("TIMEOUT", "'2s'")]).unwrap();
+    assert_eq!(read.prefix.as_deref(), Some("\"shop:\"\r"));
+    assert_eq!(read.timeout, Some(Duration::from_secs(2)));
+    let text = target(&[("URL", "redis://a"), ("PASSWORD_FILE", "\"/run/s3c\"")]);
+    assert!(text.ends_with("pass its path, without quotes around it"), "{text}");
+}
