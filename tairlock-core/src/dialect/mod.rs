@@ -55,7 +55,7 @@ pub use queue::{
 pub use resp::{Arg, Batch, Coalescible, Command, Reply};
 pub use sentinel::{
     FAILOVER_CHANNELS, get_master_addr, parse_connected, parse_master_addr, parse_primary,
-    parse_priorities, parse_role, parse_testimony, query_primary, query_replicas, role,
+    parse_priorities, parse_role, parse_testimony, query_deployment, query_primary, role,
     subscribe_failovers,
 };
 pub use server_id::{parse_run_id, server_info};

@@ -1,5 +1,7 @@
 //! The commands to a sentinel, and `ROLE` for a server that should be the primary.
 
+use std::time::Duration;
+
 use super::{Batch, Command, Reply};
 use crate::{
     BackendError, BackendErrorKind,
@@ -11,6 +13,9 @@ use crate::{
 /// The sentinel that leads a failover names the replica from `+promoted-slave` on. It sends `+switch-master` only when
 /// all other replicas follow the new primary, which may be many seconds later.
 pub const FAILOVER_CHANNELS: [&str; 2] = ["+switch-master", "+promoted-slave"];
+
+/// The flags of a replica that a sentinel does not reach, and would not promote.
+const UNREACHED: [&str; 2] = ["s_down", "disconnected"];
 
 /// Returns the commands that subscribe to [`FAILOVER_CHANNELS`], each of which has one reply.
 #[must_use]
@@ -39,44 +44,69 @@ pub fn parse_primary(mut replies: Vec<Reply>) -> Result<Option<PrimaryView>, Bac
     Ok(address.map(|address| PrimaryView { address, epoch }))
 }
 
-/// Parses a sentinel's replies to [`query_primary`]; `None` unless they tell the epoch and the flags.
+/// Returns the commands that query the replicas of the primary called `name`, and then do as [`query_primary`].
 #[must_use]
-pub fn parse_testimony(replies: Vec<Reply>) -> Option<Testimony> {
-    let state = replies.first()?;
-    let is_doubt = |flag| matches!(flag, "s_down" | "o_down" | "failover_in_progress");
-    let has_doubt = field(state, "flags")?.split(',').any(is_doubt);
-    let flagged = address_in(state)?;
-    let view = parse_primary(replies).ok()??;
-    view.epoch.is_some().then(|| Testimony { view, doubted: has_doubt.then_some(flagged) })
+pub fn query_deployment(name: &str) -> Batch {
+    let mut batch = vec![Command::new("SENTINEL").arg("REPLICAS").arg(name.as_bytes())];
+    batch.extend(query_primary(name));
+    batch
 }
 
-/// Returns the commands that query the state of the primary called `name`, and of its replicas.
+/// Parses a sentinel's replies to [`query_deployment`]; `None` unless they tell everything.
 #[must_use]
-pub fn query_replicas(name: &str) -> Batch {
-    ["MASTER", "REPLICAS"]
-        .map(|what| Command::new("SENTINEL").arg(what).arg(name.as_bytes()))
-        .into()
+pub fn parse_testimony(replies: &[Reply]) -> Option<Testimony> {
+    let [Reply::Array(replicas), state, named] = replies else { return None };
+    let address = parse_master_addr(Some(named.clone())).ok()??;
+    let is_doubted = has_flag(state, &["s_down", "o_down", "failover_in_progress"])?;
+    let doubted = if is_doubted { Some(address_in(state)?) } else { None };
+    // Until its failover ends, the leader lists the new primary among the replicas.
+    let is_named = |server: &&Reply| address_in(server).as_ref() == Some(&address);
+    let primary = [state].into_iter().chain(replicas).find(is_named)?;
+    let silence = Duration::from_millis(field(primary, "last-ok-ping-reply")?.parse().ok()?);
+    let mut candidates = Vec::new();
+    for replica in replicas {
+        // A former primary that is yet to become a replica is missing because of its own failover, and not of a partition.
+        let is_primary = matches!(field(replica, "role-reported"), Some("master" | "primary"));
+        if !is_primary && !has_flag(replica, &UNREACHED)? {
+            candidates.push((address_in(replica)?, detached_time(replica).unwrap_or_default()));
+        }
+    }
+    let view = PrimaryView { address, epoch: Some(config_epoch(state)?) };
+    Some(Testimony { view, doubted, silence, candidates })
 }
 
-/// Parses a sentinel's replies to [`query_replicas`]. Returns the `replica-priority` of each replica that the sentinel reaches.
+/// Returns the time for which `replica` has certainly been without a link to its primary.
+fn detached_time(replica: &Reply) -> Option<Duration> {
+    field(replica, "master-link-status").filter(|status| *status == "err")?;
+    let millis: i64 = field(replica, "master-link-down-time")?.parse().ok()?;
+    // It is negative if the replica has had no link since its start. Otherwise it is a difference of whole seconds.
+    let time = u64::try_from(millis).map_or(Duration::MAX, Duration::from_millis);
+    Some(time.saturating_sub(Duration::from_secs(1)))
+}
+
+/// Parses a sentinel's replies to [`query_deployment`]. Returns the `replica-priority` of each replica that the sentinel reaches.
 ///
 /// # Errors
 /// The sentinel's, if it rejects a command.
 pub fn parse_priorities(replies: &[Reply]) -> Result<Vec<(Address, u64)>, BackendError> {
     let priority = |replica| {
         // Until a replica has replied, the sentinel reports the default for it.
-        field(replica, "flags").filter(|flags| !flags.contains("disconnected"))?;
+        has_flag(replica, &UNREACHED).filter(|is_unreached| !is_unreached)?;
         let priority = field(replica, "slave-priority").or(field(replica, "replica-priority"))?;
         Some((address_in(replica)?, priority.parse().ok()?))
     };
     match replies {
-        [Reply::Error(error), _] | [_, Reply::Error(error)] => Err(error.clone()),
-        [_, Reply::Array(replicas)] => Ok(replicas.iter().filter_map(priority).collect()),
+        [Reply::Error(error), ..] | [_, Reply::Error(error), ..] => Err(error.clone()),
+        [Reply::Array(replicas), ..] => Ok(replicas.iter().filter_map(priority).collect()),
         _ => {
             let text = "a sentinel gave no list of replicas that can be read";
             Err(BackendError::new(BackendErrorKind::UnexpectedReply, text))
         }
     }
+}
+
+fn has_flag(state: &Reply, wanted: &[&str]) -> Option<bool> {
+    Some(field(state, "flags")?.split(',').any(|flag| wanted.contains(&flag)))
 }
 
 fn config_epoch(reply: &Reply) -> Option<u64> {
@@ -165,14 +195,19 @@ pub fn parse_role(reply: Option<&Reply>) -> Result<(), BackendError> {
     }
 }
 
-/// Returns the number of replicas in a primary's reply to [`role`]. It lists those that `WAIT` counts, and none that still loads
-/// its first copy.
+/// Returns the replicas in a primary's reply to [`role`]. It lists those that `WAIT` counts, and none that still loads its first
+/// copy.
 #[must_use]
-pub fn parse_connected(reply: &Reply) -> Option<u32> {
+pub fn parse_connected(reply: &Reply) -> Option<Vec<Address>> {
+    let address = |replica: &Reply| {
+        let Reply::Array(parts) = replica else { return None };
+        let [Reply::Bytes(host), Reply::Bytes(port), ..] = &parts[..] else { return None };
+        Some(Address::new(str::from_utf8(host).ok()?, str::from_utf8(port).ok()?.parse().ok()?))
+    };
     let Reply::Array(parts) = reply else { return None };
     match &parts[..] {
         [Reply::Bytes(role), _, Reply::Array(replicas)] if role == b"master" => {
-            replicas.len().try_into().ok()
+            replicas.iter().map(address).collect()
         }
         _ => None,
     }
@@ -210,21 +245,40 @@ mod tests {
         assert_eq!(view(denied), PrimaryView { address, epoch: None });
     }
 
+    fn words(text: &str) -> Reply {
+        Reply::Array(text.split(' ').map(|word| Reply::Bytes(word.into())).collect())
+    }
+
+    /// Returns the answer of a sentinel that has promoted `new`, and whose old primary has these `flags`.
+    fn testimony(flags: &str, replicas: &[&str]) -> Testimony {
+        let promoted = "ip new port 2 flags slave role-reported master last-ok-ping-reply 40";
+        let replicas = replicas.iter().chain([&promoted]).map(|it| words(it)).collect();
+        let old = format!("ip old port 1 flags {flags} config-epoch 7 last-ok-ping-reply 9000");
+        parse_testimony(&[Reply::Array(replicas), words(&old), words("new 2")]).unwrap()
+    }
+
     #[test]
-    fn flags_belong_to_the_address_beside_them() {
-        let list = |words: &[&str]| {
-            Reply::Array(words.iter().map(|&word| Reply::Bytes(word.into())).collect())
-        };
-        let doubted = |flags| {
-            let state = list(&["ip", "old", "port", "1", "flags", flags, "config-epoch", "7"]);
-            parse_testimony(vec![state, list(&["new", "2"])]).unwrap().doubted
-        };
-        assert_eq!(doubted("master"), None);
+    fn flags_and_times_belong_to_the_address_beside_them() {
+        assert_eq!(testimony("master", &[]).doubted, None);
+        assert_eq!(testimony("master", &[]).silence, Duration::from_millis(40));
         for flags in ["s_down,master", "master,o_down", "master,failover_in_progress"] {
-            assert_eq!(doubted(flags), Some(Address::new("old", 1)));
+            assert_eq!(testimony(flags, &[]).doubted, Some(Address::new("old", 1)));
         }
         let denied = Reply::Error(BackendError::from_server("NOPERM", "no permissions"));
-        assert_eq!(parse_testimony(vec![denied, list(&["new", "2"])]), None);
+        assert_eq!(parse_testimony(&[Reply::Array(Vec::new()), denied, words("new 2")]), None);
+    }
+
+    #[test]
+    fn candidates_are_the_replicas_that_the_sentinel_reaches() {
+        let replicas = [
+            "ip a port 1 flags slave master-link-status ok master-link-down-time 0",
+            "ip a port 2 flags slave master-link-status err master-link-down-time 3000",
+            "ip a port 3 flags slave,disconnected",
+            "ip a port 4 flags s_down,slave",
+        ];
+        let expected =
+            [(1, 0), (2, 2)].map(|it| (Address::new("a", it.0), Duration::from_secs(it.1)));
+        assert_eq!(testimony("master", &replicas).candidates, expected);
     }
 
     #[test]

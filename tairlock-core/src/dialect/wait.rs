@@ -5,7 +5,7 @@ use super::{
     probe::{int_means_supported, unsupported_only},
     sentinel::{parse_connected, role},
 };
-use crate::{BackendError, BackendErrorKind, Confirm, Key, op::Response};
+use crate::{BackendError, BackendErrorKind, Confirm, Key, op::Response, proto::Address};
 
 /// `WAIT n ms`: the number of replicas that acknowledged, which may be less or more than `n`.
 #[derive(Debug)]
@@ -92,9 +92,9 @@ pub fn wait_for_connected(count: u32, confirm: Confirm) -> Batch {
     batch
 }
 
-/// Parses the replies to [`wait_for_connected`]. Returns the replicas that have acknowledged, and those that are connected.
+/// Parses the replies to [`wait_for_connected`]. Returns how many replicas have acknowledged, and those that are connected.
 #[must_use]
-pub fn parse_acks(replies: &[Reply]) -> Option<(u32, u32)> {
+pub fn parse_acks(replies: &[Reply]) -> Option<(u32, Vec<Address>)> {
     let [Reply::Int(acked), role] = replies else { return None };
     Some((u32::try_from(*acked).ok()?, parse_connected(role)?))
 }

@@ -72,8 +72,8 @@ fn promotion(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
             let reason = format!(
                 "no sentinel tells the state of the primary and the priorities of its replicas: {error}"
             );
-            let remedy = "grant the sentinels' user `+sentinel|master`, without which all replicas must confirm, and \
-                          `+sentinel|replicas`";
+            let remedy = "grant the sentinels' user `+sentinel|master` and `+sentinel|replicas`, without which all replicas \
+                          must confirm";
             findings.push(Finding::warning(NOT_EXAMINED, reason, remedy));
         }
         _ => {}

@@ -69,7 +69,7 @@ pub use value::{
         commit::{Commit, CommitProgress},
     },
 };
-pub use vouching::{Lacking, Testimony, Vouching};
+pub use vouching::{Lacking, PartlyConfirmed, Testimony, Verdict, Vouching};
 
 use crate::{
     BackendError,

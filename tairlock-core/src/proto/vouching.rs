@@ -1,6 +1,9 @@
 //! The rule of [`Confirm::connected_of`](crate::Confirm::connected_of): when fewer than all replicas confirm a write.
 
+use std::time::Duration;
+
 use super::{cluster::topology::Address, sentinel::PrimaryView};
+use crate::time::Timestamp;
 
 /// What a write needs besides the acknowledgements that it has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +35,45 @@ pub struct Testimony {
     pub view: PrimaryView,
     /// The server that it takes for dead, or is replacing. From a promotion to the end of that failover, it is the old primary.
     pub doubted: Option<Address>,
+    /// The time since the primary has last answered its `PING`.
+    pub silence: Duration,
+    /// The replicas that it reaches, and so could promote, each with the time for which it has certainly been without its link.
+    pub candidates: Vec<(Address, Duration)>,
+}
+
+impl Testimony {
+    /// Returns whether the sentinel, when it was asked at `asked_at`, had heard the primary since each candidate went missing.
+    ///
+    /// Otherwise: a partition cuts the primary and one replica off from the other replica and from the sentinels. The client reaches
+    /// both sides. The sentinels take seconds to flag the primary, and then promote the replica that lacks the writes of that time.
+    fn rules_out_partition(&self, write: &PartlyConfirmed, asked_at: Timestamp) -> bool {
+        let mut missing = self.candidates.iter().filter(|(it, _)| !write.replicas.contains(it));
+        missing.all(|(_, detached)| self.silence < asked_at.since(write.at).max(*detached))
+    }
+}
+
+/// A write that fewer than all replicas have acknowledged.
+#[derive(Clone, Debug)]
+pub struct PartlyConfirmed {
+    /// The server that has executed it.
+    pub primary: Address,
+    /// The replicas that have it.
+    pub replicas: Vec<Address>,
+    /// A time at which the other replicas were missing already.
+    pub at: Timestamp,
+}
+
+/// What the answers of the sentinels say about a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The write counts.
+    Vouched,
+    /// It does not count.
+    Refused,
+    /// An answer must be awaited.
+    Pending,
+    /// The sentinels must be asked again, when they have heard from the primary. They ping it once a second.
+    TooEarly,
 }
 
 /// The questions to all sentinels whether the primary is still in office, and their answers.
@@ -46,8 +88,8 @@ pub struct Testimony {
 pub struct Vouching {
     /// The number of the latest request. A question serves all requests up to the one at which it was sent.
     requested: u64,
-    /// For each sentinel, the last request that it has served, and its answer if it gave one.
-    answers: Vec<(u64, Option<Testimony>)>,
+    /// For each sentinel, the last request that it has served, and its answer if it gave one, with the time of the question.
+    answers: Vec<(u64, Option<(Timestamp, Testimony)>)>,
 }
 
 impl Vouching {
@@ -70,58 +112,95 @@ impl Vouching {
     }
 
     /// Takes the answer to a question that was sent after [`Vouching::due`] had returned `request`.
-    pub fn on_answer(&mut self, index: usize, request: u64, answer: Option<Testimony>) {
+    pub fn on_answer(
+        &mut self,
+        index: usize,
+        request: u64,
+        answer: Option<(Timestamp, Testimony)>,
+    ) {
         self.answers[index] = (request, answer);
     }
 
-    /// Returns whether the sentinels vouch for `primary`; `None` while an answer to `request` must be awaited.
+    /// Judges `write` by the answers to `request`, which was made after it.
     ///
     /// A sentinel that `is_down` is awaited only for a majority. It often dies with a server, and would delay every call.
     #[must_use]
     pub fn verdict(
         &self,
         request: u64,
-        primary: &Address,
+        write: &PartlyConfirmed,
         is_down: impl Fn(usize) -> bool,
-    ) -> Option<bool> {
+    ) -> Verdict {
         let fresh = self.answers.iter().filter(|(served, _)| *served >= request);
-        let heard: Vec<_> = fresh.filter_map(|(_, answer)| answer.as_ref()).collect();
-        if heard.iter().any(|it| it.doubted.as_ref() == Some(primary)) {
-            return Some(false);
+        let heard = fresh.filter_map(|(_, answer)| answer.as_ref());
+        if heard.clone().any(|(_, it)| it.doubted.as_ref() == Some(&write.primary)) {
+            return Verdict::Refused;
         }
-        let has_majority = heard.len() * 2 > self.answers.len();
+        let is_majority = |count: usize| count * 2 > self.answers.len();
+        let has_majority = is_majority(heard.clone().count());
         let is_awaited =
             |index: usize| self.answers[index].0 < request && !(has_majority && is_down(index));
         if (0..self.answers.len()).any(is_awaited) {
-            return None;
+            return Verdict::Pending;
         }
-        let highest = heard.iter().map(|it| it.view.epoch).max();
-        let mut leaders = heard.iter().filter(|it| Some(it.view.epoch) == highest);
-        Some(has_majority && leaders.all(|it| it.view.address == *primary))
+        let highest = heard.clone().map(|(_, it)| it.view.epoch).max();
+        let names_primary = |it: &Testimony| it.view.address == write.primary;
+        let mut leaders = heard.clone().filter(|(_, it)| Some(it.view.epoch) == highest);
+        if !has_majority || !leaders.all(|(_, it)| names_primary(it)) {
+            return Verdict::Refused;
+        }
+        // A sentinel that lags reports on a former primary.
+        let sure = heard.filter(|(at, it)| names_primary(it) && it.rules_out_partition(write, *at));
+        if is_majority(sure.count()) { Verdict::Vouched } else { Verdict::TooEarly }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{Verdict::*, *};
 
     fn server(port: u16) -> Address {
         Address::new("h", port)
     }
 
-    fn names(port: u16, epoch: u64, doubted: Option<u16>) -> Option<Testimony> {
-        let view = PrimaryView { address: server(port), epoch: Some(epoch) };
-        Some(Testimony { view, doubted: doubted.map(server) })
+    fn ms(millis: u64) -> Duration {
+        Duration::from_millis(millis)
     }
 
-    /// Returns the verdict on server 1 after the first sentinels of three have answered.
-    fn verdict(answers: &[Option<Testimony>], is_last_down: bool) -> Option<bool> {
+    /// A write to server 1, which replica 8 has.
+    fn write() -> PartlyConfirmed {
+        PartlyConfirmed { primary: server(1), replicas: vec![server(8)], at: Timestamp::default() }
+    }
+
+    fn names(port: u16, epoch: u64, doubted: Option<u16>) -> Option<(Timestamp, Testimony)> {
+        let view = PrimaryView { address: server(port), epoch: Some(epoch) };
+        let (doubted, candidates) = (doubted.map(server), vec![(server(8), ms(0))]);
+        Some((write().at, Testimony { view, doubted, silence: ms(500), candidates }))
+    }
+
+    /// Returns the verdict after the first sentinels of three have answered.
+    fn verdict(answers: &[Option<(Timestamp, Testimony)>], is_last_down: bool) -> Verdict {
         let mut vouching = Vouching::new(3);
         let request = vouching.request();
         for (index, answer) in answers.iter().enumerate() {
             vouching.on_answer(index, request, answer.clone());
         }
-        vouching.verdict(request, &server(1), |index| is_last_down && index == 2)
+        vouching.verdict(request, &write(), |index| is_last_down && index == 2)
+    }
+
+    #[test]
+    fn missing_replica_that_sentinels_reach_needs_a_later_reply_of_the_primary() {
+        let reaches = |asked_after, detached| {
+            let (at, mut testimony) = names(1, 4, None)?;
+            testimony.candidates.push((server(9), ms(detached)));
+            Some((at + ms(asked_after), testimony))
+        };
+        for (asked_after, detached, expected) in
+            [(0, 0, TooEarly), (500, 500, TooEarly), (501, 0, Vouched), (0, 501, Vouched)]
+        {
+            let far = reaches(asked_after, detached);
+            assert_eq!(verdict(&[names(1, 4, None), far.clone(), far], false), expected);
+        }
     }
 
     #[test]
@@ -142,28 +221,28 @@ mod tests {
     #[test]
     fn one_sentinel_has_a_veto_that_is_awaited() {
         let agrees = || names(1, 4, None);
-        assert_eq!(verdict(&[agrees(), agrees()], false), None);
-        assert_eq!(verdict(&[agrees(), agrees(), agrees()], false), Some(true));
-        assert_eq!(verdict(&[agrees(), agrees(), names(1, 4, Some(1))], true), Some(false));
-        assert_eq!(verdict(&[names(1, 4, Some(1))], false), Some(false));
+        assert_eq!(verdict(&[agrees(), agrees()], false), Pending);
+        assert_eq!(verdict(&[agrees(), agrees(), agrees()], false), Vouched);
+        assert_eq!(verdict(&[agrees(), agrees(), names(1, 4, Some(1))], true), Refused);
+        assert_eq!(verdict(&[names(1, 4, Some(1))], false), Refused);
     }
 
     #[test]
     fn majority_must_answer() {
         let agrees = || names(1, 4, None);
-        assert_eq!(verdict(&[agrees(), agrees(), None], false), Some(true));
-        assert_eq!(verdict(&[agrees(), agrees()], true), Some(true));
-        assert_eq!(verdict(&[agrees(), None], true), None);
-        assert_eq!(verdict(&[agrees(), None, None], false), Some(false));
+        assert_eq!(verdict(&[agrees(), agrees(), None], false), Vouched);
+        assert_eq!(verdict(&[agrees(), agrees()], true), Vouched);
+        assert_eq!(verdict(&[agrees(), None], true), Pending);
+        assert_eq!(verdict(&[agrees(), None, None], false), Refused);
     }
 
     #[test]
     fn highest_epoch_must_name_the_primary() {
         let verdict = |last| verdict(&[names(1, 4, None), names(1, 4, None), last], false);
-        assert_eq!(verdict(names(2, 5, None)), Some(false));
-        assert_eq!(verdict(names(2, 4, None)), Some(false));
-        assert_eq!(verdict(names(2, 3, Some(2))), Some(true), "one that lags");
-        assert_eq!(verdict(names(1, 5, Some(2))), Some(true), "it still moves other replicas");
+        assert_eq!(verdict(names(2, 5, None)), Refused);
+        assert_eq!(verdict(names(2, 4, None)), Refused);
+        assert_eq!(verdict(names(2, 3, Some(2))), Vouched, "one that lags");
+        assert_eq!(verdict(names(1, 5, Some(2))), Vouched, "it still moves other replicas");
     }
 
     #[test]
@@ -174,7 +253,7 @@ mod tests {
         let asked = vouching.due(0).unwrap();
         let late = vouching.request();
         vouching.on_answer(0, asked, names(1, 4, None));
-        let verdicts = [first, second, late].map(|it| vouching.verdict(it, &server(1), |_| false));
-        assert_eq!((verdicts, vouching.due(0)), ([Some(true), Some(true), None], Some(late)));
+        let verdicts = [first, second, late].map(|it| vouching.verdict(it, &write(), |_| false));
+        assert_eq!((verdicts, vouching.due(0)), ([Vouched, Vouched, Pending], Some(late)));
     }
 }

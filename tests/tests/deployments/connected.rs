@@ -18,6 +18,7 @@ for_either_driver!(
     lost_server_needs_a_majority_of_sentinels,
     one_sentinel_vetoes_until_its_failover_ends,
     all_replicas_are_required_without_sentinels,
+    detached_replica_needs_sentinels_that_hear_the_primary,
 );
 
 const CONFIRM: Confirm = Confirm::connected_of(2);
@@ -42,6 +43,10 @@ fn set(sentinel: &Server, option: &str, value: u32) {
 
 fn kill_replica(deployment: &mut Sentinels) {
     deployment.servers_mut()[2].kill();
+    await_one_replica(deployment);
+}
+
+fn await_one_replica(deployment: &Sentinels) {
     wait_until("the link has closed", || {
         let role = cmd("ROLE").query(&mut deployment.servers()[0].cli());
         let (_, _, replicas): (Value, Value, Vec<Value>) = role.expect("ROLE");
@@ -120,6 +125,23 @@ fn one_sentinel_vetoes_until_its_failover_ends(driver: &dyn Driver) {
         assert!(!waiters.iter().any(|waiter| waiter.is_finished()));
         set(leader, "failover-timeout", 1);
     });
+}
+
+/// The primary rejects the sentinels' `PING`, as if they were cut off. They would flag it only after ten minutes.
+fn detached_replica_needs_sentinels_that_hear_the_primary(driver: &dyn Driver) {
+    let deployment = deployment();
+    let client = client(driver, &deployment);
+    let [primary, _, detached] = deployment.servers() else { panic!("three servers") };
+    let permit = |rule| cmd("ACL").arg(&["SETUSER", "default", rule]).exec(&mut primary.cli());
+    permit("-ping").expect("ACL");
+    cmd("CONFIG").arg(&["SET", "masterauth", "wrong"]).exec(&mut detached.cli()).expect("CONFIG");
+    cmd("CLIENT").arg(&["KILL", "TYPE", "master"]).exec(&mut detached.cli()).expect("KILL");
+    await_one_replica(&deployment);
+    // Each reply has a third of the TTL, and so have the sentinels.
+    let hasty = lock("cut off").ttl(6_000).confirm(CONFIRM.timeout(Duration::from_millis(50)));
+    assert_unconfirmed(&*client, &hasty);
+    permit("+ping").expect("ACL");
+    drop(take(&*client, &lock("heard")));
 }
 
 fn all_replicas_are_required_without_sentinels(driver: &dyn Driver) {

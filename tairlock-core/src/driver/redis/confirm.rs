@@ -4,7 +4,7 @@ use super::connection::RedisConnection;
 use crate::{
     BackendError, Confirm, dialect,
     op::{ConfirmedOp, Op, Response},
-    proto::{ConfirmSequence, Lacking},
+    proto::{Address, ConfirmSequence, Lacking, PartlyConfirmed},
     time::Timestamp,
 };
 
@@ -84,15 +84,18 @@ impl<'a> ConfirmGroup<'a> {
         let connection = self.connection;
         let Some((sentinels, primary)) = connection.sentinels() else { return Ok(None) };
         let role = connection.send(dialect::role(), deadline).await?;
-        let Some(count) = role.first().and_then(dialect::parse_connected) else { return Ok(None) };
-        let wait = dialect::wait_for_connected(count.max(1), confirm);
+        let Some(listed) = role.first().and_then(dialect::parse_connected) else { return Ok(None) };
+        let count = |replicas: &[Address]| u32::try_from(replicas.len()).unwrap_or(u32::MAX);
+        let wait = dialect::wait_for_connected(count(&listed).max(1), confirm);
         let replies = connection.send(wait, deadline).await?;
-        let Some((acked, connected)) = dialect::parse_acks(&replies) else { return Ok(None) };
-        let (all, remaining) = (confirm.required(), deadline.since(connection.now()));
+        let Some((acked, replicas)) = dialect::parse_acks(&replies) else { return Ok(None) };
+        let (all, lacking) =
+            (confirm.required(), Lacking::of(confirm.required(), count(&replicas), acked));
+        let write = PartlyConfirmed { primary: primary.clone(), replicas, at: connection.now() };
         let too_few = |required| Response::NotReplicated { acked, required, may_remain: false };
-        Ok(Some(match Lacking::of(all, connected, acked) {
+        Ok(Some(match lacking {
             Lacking::Replicas(required) => too_few(required),
-            Lacking::Sentinels if !sentinels.vouches_for(primary, remaining).await => too_few(all),
+            Lacking::Sentinels if !sentinels.vouches_for(&write, deadline).await => too_few(all),
             Lacking::Sentinels | Lacking::Nothing => Response::AckedReplicas(all),
         }))
     }

@@ -17,7 +17,8 @@ use crate::{
         io::{Io, finished, timeout},
         lock,
     },
-    proto::{Address, SENTINEL_INTERVAL, Vouching},
+    proto::{Address, PartlyConfirmed, SENTINEL_INTERVAL, Verdict, Vouching},
+    time::Timestamp,
 };
 
 /// The idle time after which a connection is closed. One that a firewall has forgotten would cost a caller its timeout.
@@ -57,33 +58,43 @@ impl SentinelPoll {
         Self { io, name, sentinels, access, timeout, shared, started: Once::new() }
     }
 
-    /// Returns whether the sentinels vouch for `primary` within `limit`, in answers to questions that are sent from now on.
+    /// Returns whether the sentinels vouch for `write` before `deadline`, in answers to questions that are sent from now on.
     pub(super) async fn vouches_for(
         &self,
-        primary: &Address,
+        write: &PartlyConfirmed,
         is_down: impl Fn(usize) -> bool,
-        limit: Duration,
+        deadline: Timestamp,
     ) -> bool {
         self.started.call_once(|| self.start());
-        let request = lock(&self.shared.vouching).request();
-        self.shared.requested.notify(usize::MAX);
-        let verdict = async {
+        let vouches = async {
+            let mut request = self.request();
             loop {
                 let answered = self.shared.answered.listen();
-                let verdict = lock(&self.shared.vouching).verdict(request, primary, &is_down);
+                let verdict = lock(&self.shared.vouching).verdict(request, write, &is_down);
                 match verdict {
-                    Some(verdict) => return verdict,
-                    None => answered.await,
+                    Verdict::Vouched => return true,
+                    Verdict::Refused => return false,
+                    Verdict::Pending => answered.await,
+                    Verdict::TooEarly => {
+                        self.io.sleep(SENTINEL_INTERVAL / 10).await;
+                        request = self.request();
+                    }
                 }
             }
         };
-        timeout(&*self.io, limit, verdict).await.unwrap_or(false)
+        timeout(&*self.io, deadline.since(self.io.now()), vouches).await.unwrap_or(false)
+    }
+
+    fn request(&self) -> u64 {
+        let request = lock(&self.shared.vouching).request();
+        self.shared.requested.notify(usize::MAX);
+        request
     }
 
     /// Returns the replicas with their priorities, as the first sentinel lists them that answers.
     pub(super) async fn priorities(&self) -> Result<Vec<(Address, u64)>, BackendError> {
         let (outcome, lead) = Arc::<SharedAttempt<_>>::default().join();
-        let (links, batch) = (self.links(), dialect::query_replicas(&self.name));
+        let (links, batch) = (self.links(), dialect::query_deployment(&self.name));
         let ask = move || {
             let mut found = Err(BackendError::new(BackendErrorKind::Config, "no sentinel was set"));
             for mut link in links {
@@ -106,8 +117,9 @@ impl SentinelPoll {
     fn start(&self) {
         for (index, link) in self.links().into_iter().enumerate() {
             let (shared, name) = (Arc::downgrade(&self.shared), self.name.clone());
+            let io = Arc::clone(&self.io);
             // A sentinel without a thread never answers. Its veto is awaited all the same, so nothing is confirmed without it.
-            drop(spawn(move || serve(&shared, index, link, &name)));
+            drop(spawn(move || serve(&shared, &*io, index, link, &name)));
         }
     }
 }
@@ -119,13 +131,14 @@ impl Drop for Shared {
 }
 
 /// Asks sentinel number `index` whenever a caller needs its answer.
-fn serve(shared: &Weak<Shared>, index: usize, mut link: SentinelLink, name: &str) {
-    let question = dialect::query_primary(name);
+fn serve(shared: &Weak<Shared>, io: &dyn Io, index: usize, mut link: SentinelLink, name: &str) {
+    let question = dialect::query_deployment(name);
     while let Some(shared) = shared.upgrade() {
         let requested = shared.requested.listen();
         let due = lock(&shared.vouching).due(index);
         if let Some(request) = due {
-            let answer = link.ask(&question).ok().and_then(dialect::parse_testimony);
+            let (asked_at, replies) = (io.now(), link.ask(&question).unwrap_or_default());
+            let answer = dialect::parse_testimony(&replies).map(|it| (asked_at, it));
             lock(&shared.vouching).on_answer(index, request, answer);
             shared.answered.notify(usize::MAX);
         } else {

@@ -22,7 +22,10 @@ use super::{
 use crate::{
     BackendError, BackendErrorKind, dialect,
     driver::io::{Io, timeout},
-    proto::{Address, Failovers, PrimaryLookup, PrimaryView, SENTINEL_INTERVAL, SentinelViews},
+    proto::{
+        Address, Failovers, PartlyConfirmed, PrimaryLookup, PrimaryView, SENTINEL_INTERVAL,
+        SentinelViews,
+    },
     sync::lock_ignoring_poison,
     telemetry::log_primary_replaced,
     time::Timestamp,
@@ -110,10 +113,10 @@ impl SentinelWatch {
         self.0.publish(replacement);
     }
 
-    /// Returns whether the sentinels vouch for `primary` within `limit`, when they are asked now.
-    pub(super) async fn vouches_for(&self, primary: &Address, limit: Duration) -> bool {
+    /// Returns whether the sentinels vouch for `write` before `deadline`, when they are asked now.
+    pub(super) async fn vouches_for(&self, write: &PartlyConfirmed, deadline: Timestamp) -> bool {
         let is_down = |index| lock_ignoring_poison(&self.0.views).is_down(index);
-        self.1.vouches_for(primary, is_down, limit).await
+        self.1.vouches_for(write, is_down, deadline).await
     }
 
     /// As [`SentinelPoll::priorities`].
