@@ -20,6 +20,8 @@ pub struct Diagnosis {
     pub(crate) pauses_flushes: bool,
     /// Whether the client waits until each grant is in the append-only file on disk.
     pub(crate) awaits_flush: bool,
+    /// One address of each primary that the server's name leads to, if that name has several addresses.
+    pub(crate) primaries_of_name: Vec<String>,
     /// Whether the client has [`Confirm::connected_of`].
     pub(crate) accepts_connected: bool,
     /// The address and the `replica-priority` of each replica, as a sentinel lists them; `None` without sentinels.

@@ -16,6 +16,14 @@ pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
             "read what a lock protects by a versioned value, by a script, or from the primary";
         findings.push(Finding::notice("splitting", reason, remedy));
     }
+    if diagnosis.primaries_of_name.len() > 1 {
+        let reason = format!(
+            "the server's name leads to several primaries ({}): clients that reach different ones do not exclude each other",
+            diagnosis.primaries_of_name.join(", ")
+        );
+        let remedy = "give the server a name of its own, unless these are proxies of one server";
+        findings.push(Finding::warning("address", reason, remedy));
+    }
     if facts.role == Some(Role::Replica) {
         let reason = "this is a replica, which grants no lock";
         findings.push(Finding::critical(SUBJECT, reason, "connect to the primary, or by Sentinel"));

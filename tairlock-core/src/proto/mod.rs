@@ -12,6 +12,7 @@ mod confirm;
 mod connect;
 mod drop_streak;
 mod failover;
+mod host_addresses;
 mod key_watch;
 mod leader_watch;
 pub mod lease_manager;
@@ -43,6 +44,7 @@ pub use confirm::{ConfirmSequence, acknowledgements};
 pub use connect::{ConnectBackoff, ConnectPurpose, ConnectionHealth};
 pub use drop_streak::DropStreak;
 pub use failover::{Failovers, Generation};
+pub use host_addresses::HostAddresses;
 pub use leader_watch::LeaderWatch;
 pub use lease_manager::{
     LeaseManager,

@@ -4,6 +4,8 @@ mod deployment;
 mod fault;
 mod history;
 mod holders;
+#[cfg(feature = "redis")]
+pub mod names;
 mod pace;
 
 use std::sync::{Arc, Mutex, MutexGuard};

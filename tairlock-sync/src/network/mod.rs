@@ -39,6 +39,10 @@ impl Network for BlockingNetwork {
         false
     }
 
+    fn chooses_tls_address(&self) -> bool {
+        false
+    }
+
     fn connections(&self, endpoint: &Arc<Endpoint>) -> Box<dyn Connections> {
         let size = self.pool_size;
         let commands = match &self.user_pool {

@@ -68,6 +68,10 @@ impl Network for AsyncNetwork {
         true
     }
 
+    fn chooses_tls_address(&self) -> bool {
+        true
+    }
+
     fn connections(&self, endpoint: &Arc<Endpoint>) -> Box<dyn Connections> {
         Box::new(ConnectionSlots::new(endpoint))
     }

@@ -7,7 +7,6 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use futures_util::future::select_ok;
 use redis::{
     AsyncConnectionConfig, ConnectionAddr, RedisResult, aio::MultiplexedConnection,
     io::tcp::socket2::SockRef,
@@ -18,7 +17,7 @@ use tairlock_core::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpStream, lookup_host},
+    net::TcpStream,
 };
 
 use super::carrier::{Carrier, Replies, closed};
@@ -53,12 +52,7 @@ impl Socket {
         if speaks_resp3(dial.client) || dial.ip.is_some() || !tcp_settings::can_apply(settings) {
             return Ok(None);
         }
-        let addresses = lookup_host((host.as_str(), *port)).await?;
-        let attempts: Vec<_> = addresses.map(|to| Box::pin(TcpStream::connect(to))).collect();
-        if attempts.is_empty() {
-            return Err(io::Error::other("the host name has no address").into());
-        }
-        let stream = select_ok(attempts).await?.0.into_std()?;
+        let stream = TcpStream::connect((host.as_str(), *port)).await?.into_std()?;
         tcp_settings::apply(settings, &SockRef::from(&stream))?;
         // redis-rs never returns a stream, so it gets a second handle of the socket.
         let lent = TcpStream::from_std(stream.try_clone()?)?;

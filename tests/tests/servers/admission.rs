@@ -54,6 +54,6 @@ fn refused_client_reports_the_reason_and_later_shares_records(driver: &dyn Drive
         }
         link.redirect(server.addr());
         let replayed = client.once(&payment, &mut |_| Ok(b"second".into()));
-        assert_eq!(replayed.expect("the record"), b"first", "{reply}");
+        assert_eq!(replayed.expect("the record"), Some(b"first".into()), "{reply}");
     }
 }

@@ -17,6 +17,7 @@ mod errors;
 mod executor;
 mod fairness;
 mod fences;
+mod host_names;
 mod hosted;
 mod limits;
 mod lost_replies;

@@ -18,6 +18,7 @@ use super::{
         without_echo, without_lib_name,
     },
     endpoint::{Endpoint, Located, Source, unsent},
+    host_name::Route,
     login::Issued,
     refusal::refusal,
     sentinel_watch::SentinelWatch,
@@ -57,6 +58,8 @@ pub struct RedisConnection {
     server_id: Option<Box<str>>,
     /// The address by which the sentinels know the server.
     primary: Option<Address>,
+    /// The address of the server's name that it leads to.
+    route: Option<Route>,
     /// The receiver of the news that the connection broke, if it tracks keys.
     on_invalidation: Option<OnInvalidation>,
     /// The connection that receives the invalidations, if this one cannot.
@@ -73,7 +76,7 @@ impl RedisConnection {
         wire: Box<dyn Wire>,
         endpoint: &Arc<Endpoint>,
         generation: Generation,
-        issued: Option<Issued>,
+        located: Option<&Located>,
     ) -> Self {
         Self {
             wire,
@@ -84,9 +87,10 @@ impl RedisConnection {
             last_reply: Mutex::new(endpoint.now()),
             round_trip: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
-            login: issued.filter(Issued::expires).map(Mutex::new),
+            login: located.and_then(|it| it.issued.clone()).filter(Issued::expires).map(Mutex::new),
             server_id: None,
-            primary: None,
+            primary: located.and_then(|it| it.primary.clone()),
+            route: located.and_then(|it| it.route.clone()),
             on_invalidation: None,
             subscriber: None,
         }
@@ -106,13 +110,16 @@ impl RedisConnection {
     /// # Errors
     /// The reason why there is none, with the server's address.
     pub async fn open(endpoint: &Arc<Endpoint>, is_background: bool) -> Result<Self, BackendError> {
+        let mut tried = None;
         let open = async |deadline: Timestamp| {
             let began = endpoint.now();
             let mut connection = loop {
-                let mut issued = None;
-                match Self::open_detected(endpoint, is_background, deadline, &mut issued).await {
+                match Self::open_detected(endpoint, is_background, deadline, &mut tried).await {
                     Ok(connection) => break connection,
-                    Err(error) => endpoint.login.on_failed(error, issued.as_ref())?,
+                    Err(error) => endpoint.login.on_failed(
+                        error,
+                        tried.as_mut().and_then(|it| it.issued.take()).as_ref(),
+                    )?,
                 }
             };
             endpoint.login.on_accepted();
@@ -125,15 +132,20 @@ impl RedisConnection {
             Ok(connection)
         };
         let opened = endpoint.attempt(ConnectPurpose::Commands, open).await;
+        // A rejected login or database would be the same at every address of the right server.
+        if opened.as_ref().is_err_and(BackendError::is_transient) {
+            endpoint.avoid(tried.and_then(|it| it.route).as_ref());
+        }
         opened.map_err(|error| error.with_address(&endpoint.address()))
     }
 
-    /// A proxy may close the first connections at a command that it does not know. `issued` receives the credentials of the last one.
+    /// A proxy may close the first connections at a command that it does not know. `tried` receives the address and the credentials
+    /// of the last one.
     async fn open_detected(
         endpoint: &Arc<Endpoint>,
         is_background: bool,
         deadline: Timestamp,
-        issued: &mut Option<Issued>,
+        tried: &mut Option<Located>,
     ) -> Result<Self, BackendError> {
         loop {
             let generation = endpoint.failovers.generation();
@@ -141,13 +153,11 @@ impl RedisConnection {
                 Source::Given(given) => (given.wire(deadline.since(endpoint.now())).await?, None),
                 _ => {
                     let located = endpoint.locate(deadline).await?;
-                    issued.clone_from(&located.issued);
+                    *tried = Some(located.clone());
                     (dial(endpoint, &located, is_background, deadline).await?, Some(located))
                 }
             };
-            let primary = located.as_ref().and_then(|located| located.primary.clone());
-            let connection =
-                Self { primary, ..Self::new(wire, endpoint, generation, issued.clone()) };
+            let connection = Self::new(wire, endpoint, generation, located.as_ref());
             if let Source::Sentinels(..) = endpoint.source {
                 connection.check_role(deadline).await?;
             }
@@ -174,7 +184,7 @@ impl RedisConnection {
             }
             if !detection.on_closed() {
                 let Some(located) = located else { return Err(error) };
-                return Err(explain(endpoint, located.client, error).await);
+                return Err(explain(endpoint, &located, error).await);
             }
         }
     }
@@ -402,6 +412,7 @@ impl RedisConnection {
         self.generation.on_response(response);
         if Response::is_readonly_replica(response) {
             self.endpoint.on_broken(self.opened_at, response.as_ref().err());
+            self.endpoint.avoid(self.route.as_ref());
             return self.close();
         }
         let ends_connection = |response: &Result<Response, BackendError>| {
@@ -477,6 +488,7 @@ impl Connection for RedisConnection {
         self.is_closed.load(Ordering::Relaxed)
             || self.wire.is_broken()
             || self.generation.is_outdated()
+            || self.route.as_ref().is_some_and(Route::is_left)
     }
 
     fn is_suspect(&self) -> bool {
@@ -498,11 +510,13 @@ impl fmt::Debug for RedisConnection {
 /// Connects to a server, without HELLO if the server refuses it.
 pub(super) async fn dial(
     endpoint: &Endpoint,
-    Located { client, ip, .. }: &Located,
+    located: &Located,
     is_background: bool,
     deadline: Timestamp,
 ) -> Result<Box<dyn Wire>, BackendError> {
+    let client = &located.client;
     let dialing = async {
+        let (client, ip) = &located.direct()?;
         let order = |client| {
             let timeout = deadline.since(endpoint.now());
             Dial { client, ip: *ip, is_background, on_push: None, timeout }
@@ -565,7 +579,8 @@ pub(super) fn dial_error(error: &RedisError, client: &Client) -> BackendError {
     clippy::disallowed_methods,
     reason = "an async connection of redis-rs drops a reply that comes before its command"
 )]
-async fn explain(endpoint: &Endpoint, client: Client, error: BackendError) -> BackendError {
+async fn explain(endpoint: &Endpoint, located: &Located, error: BackendError) -> BackendError {
+    let Ok((client, _)) = located.direct() else { return error };
     let (outcome, lead) = Arc::<SharedAttempt<_>>::default().join();
     let timeout = endpoint.timeouts().connect / 2;
     let ask = move || lead.map(|lead| lead.finish(Ok(refusal(&client, timeout))));

@@ -2,16 +2,18 @@
 
 use std::{
     fmt,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use redis::Client;
+use redis::{Client, ConnectionAddr, RedisResult};
 
 use super::{
     Given, Network,
+    addresses::{address_of, with_address},
     convert::{address, connect_error},
+    host_name::{HostName, Route},
     login::{Access, Issued, Login, PRIMARY_LOGIN, SENTINEL_LOGIN, with_login_remedy},
     sentinel_watch::SentinelWatch,
     tls::choose_cryptography,
@@ -101,7 +103,9 @@ pub(super) enum Source {
 }
 
 /// A server's address and login, at the time of one attempt to connect.
+#[derive(Clone)]
 pub(super) struct Located {
+    /// The server by its name, as messages show it.
     pub(super) client: Client,
     /// As [`Dial::ip`](super::Dial::ip).
     pub(super) ip: Option<IpAddr>,
@@ -109,6 +113,33 @@ pub(super) struct Located {
     pub(super) issued: Option<Issued>,
     /// The address by which the sentinels know the server.
     pub(super) primary: Option<Address>,
+    /// The address that was chosen, if the server has a host name.
+    pub(super) route: Option<Route>,
+}
+
+impl Located {
+    /// Returns the client and the [`Dial::ip`](super::Dial::ip) that lead to the chosen address.
+    pub(super) fn direct(&self) -> RedisResult<(Client, Option<IpAddr>)> {
+        match &self.route {
+            Some(route) => self.at(route.address),
+            None => Ok((self.client.clone(), self.ip)),
+        }
+    }
+
+    /// As [`Located::direct`], for any address of the server's name.
+    pub(super) fn at(&self, address: SocketAddr) -> RedisResult<(Client, Option<IpAddr>)> {
+        let host = match address {
+            SocketAddr::V6(it) if it.scope_id() != 0 => format!("{}%{}", it.ip(), it.scope_id()),
+            _ => address.ip().to_string(),
+        };
+        match self.client.get_connection_info().addr() {
+            ConnectionAddr::TcpTls { .. } => {
+                // An IP address alone cannot name its link.
+                Ok((self.client.clone(), host.parse().ok()))
+            }
+            _ => Ok((with_address(&self.client, &Address::new(host, address.port()))?, None)),
+        }
+    }
 }
 
 /// One server, as all connections to it see it.
@@ -119,6 +150,8 @@ pub struct Endpoint {
     pub(super) failovers: Arc<Failovers>,
     pub(super) login: Login,
     history: Mutex<History>,
+    /// The host name that the last attempt to connect has used. Sentinels may name another one.
+    host_name: Mutex<Option<Arc<HostName>>>,
 }
 
 struct History {
@@ -146,7 +179,8 @@ impl Endpoint {
         });
         let (detector, login) =
             (Detector::new(settings.detection.clone()), settings.access.login(&settings.io));
-        Arc::new(Self { source, settings, detector, failovers, login, history })
+        let host_name = Mutex::default();
+        Arc::new(Self { source, settings, detector, failovers, login, history, host_name })
     }
 
     /// Returns the same server, with connections that come from `given`.
@@ -195,7 +229,8 @@ impl Endpoint {
     /// # Errors
     /// That of the sentinels or of a callback.
     pub async fn client(&self) -> Result<Client, BackendError> {
-        Ok(self.locate(self.now() + self.timeouts().connect).await?.client)
+        let located = self.locate(self.now() + self.timeouts().connect).await?;
+        Ok(located.direct().map_err(|error| connect_error(&error, &self.address()))?.0)
     }
 
     pub(super) async fn locate(&self, deadline: Timestamp) -> Result<Located, BackendError> {
@@ -218,9 +253,35 @@ impl Endpoint {
                 return Err(BackendError::new(BackendErrorKind::Unsupported, text));
             }
         };
+        let route = match self.host_name_of(&client).filter(|_| ip.is_none()) {
+            Some(name) => name.route(self.io(), deadline.since(self.now())).await?,
+            None => None,
+        };
         let (limit, patience) = (deadline.since(self.now()), self.timeouts().response / 2);
         let (client, issued) = self.login.client(&client, limit, patience).await?;
-        Ok(Located { client, ip, issued, primary })
+        Ok(Located { client, ip, issued, primary, route })
+    }
+
+    /// Returns the name among whose addresses the client chooses, unless `client` has an IP address or a path.
+    fn host_name_of(&self, client: &Client) -> Option<Arc<HostName>> {
+        let has_tls = matches!(client.get_connection_info().addr(), ConnectionAddr::TcpTls { .. });
+        let address = address_of(client).filter(|it| it.host.parse::<IpAddr>().is_err());
+        let address = address.filter(|_| !has_tls || self.settings.network.chooses_tls_address());
+        let mut name = lock(&self.host_name);
+        name.take_if(|name| Some(&name.address) != address.as_ref());
+        let address = address?;
+        Some(Arc::clone(name.get_or_insert_with(|| HostName::new(address))))
+    }
+
+    pub(super) fn host_name(&self) -> Option<Arc<HostName>> {
+        lock(&self.host_name).clone()
+    }
+
+    /// Lets the next attempt try the name's other addresses first.
+    pub(super) fn avoid(&self, route: Option<&Route>) {
+        if let Some((name, route)) = self.host_name().zip(route) {
+            name.on_failed(route);
+        }
     }
 
     /// Runs an attempt to connect when the backoff admits it. `connect` gets its deadline.
@@ -306,8 +367,15 @@ impl Endpoint {
         {
             return tie;
         }
-        let text =
-            format!("{}: no connection within {:?}", self.address(), crate::time::rounded(timeout));
+        let (address, timeout) = (self.address(), crate::time::rounded(timeout));
+        let text = match self.host_name().filter(|name| name.is_unresolved()) {
+            Some(name) => format!(
+                "{address}: the look-up of the name {} takes longer than {timeout:?}; check the name servers, or raise \
+                 `connect_timeout` (`--timeout`)",
+                name.address.host
+            ),
+            None => format!("{address}: no connection within {timeout:?}"),
+        };
         BackendError::new(BackendErrorKind::Unreachable, text)
     }
 }

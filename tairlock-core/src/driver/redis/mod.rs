@@ -15,6 +15,7 @@ mod credentials;
 mod decoder;
 pub mod deployment;
 mod endpoint;
+mod host_name;
 mod login;
 mod pool;
 mod primary_check;
@@ -75,6 +76,9 @@ pub trait Network: Send + Sync {
 
     /// Returns whether a wire is read all the time, so that it serves many callers at once and receives messages.
     fn is_multiplexed(&self) -> bool;
+
+    /// Returns whether it can reach a server with TLS at [`Dial::ip`], although the server's name has other addresses too.
+    fn chooses_tls_address(&self) -> bool;
 
     /// Returns the connections to `endpoint` for operations that no replica acknowledges.
     fn connections(&self, endpoint: &Arc<Endpoint>) -> Box<dyn Connections>;

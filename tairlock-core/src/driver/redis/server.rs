@@ -1,22 +1,25 @@
 //! [`Server`]: the backend for one server of the Redis family.
 
-use std::{fmt, future::poll_fn, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, future::poll_fn, sync::Arc, time::Duration};
 
 use super::{
     Connections,
+    connection::dial,
     convert::unused_key,
-    endpoint::{Endpoint, Settings, Source, unsent},
+    endpoint::{Endpoint, Located, Settings, Source, unsent},
     pool::Pool,
     tracking::Tracking,
 };
 use crate::{
     BackendError, BackendErrorKind, Confirm,
-    dialect::{diagnostic_batch, parse_diagnostics, ping},
+    dialect::{
+        diagnostic_batch, parse_connected, parse_diagnostics, parse_run_id, ping, role, server_info,
+    },
     doctor::Examination,
     driver::{
         backend::{Backend, ConnectionRole, SharedConnection, measured},
         concurrent::Concurrent,
-        io::{BoxFuture, Executor},
+        io::{BoxFuture, Executor, timeout},
     },
     op::PubSubChannel,
     proto::{Address, OnInvalidation, callers::QueueSupport},
@@ -123,6 +126,30 @@ impl Server {
         }
     }
 
+    /// Returns one address of each primary that the server's name leads to. One that does not tell its identity is left out.
+    async fn primaries_of_name(&self) -> Vec<String> {
+        let (endpoint, limit) = (&self.endpoint, self.endpoint.timeouts().connect);
+        let addresses = endpoint.host_name().map(|name| name.found()).unwrap_or_default();
+        let mut primaries = BTreeMap::new();
+        for address in addresses.iter().filter(|_| addresses.len() > 1) {
+            let identify = async {
+                let located = endpoint.locate(endpoint.now() + limit).await.ok()?;
+                let (deadline, (client, ip)) = (endpoint.now() + limit, located.at(*address).ok()?);
+                let located = Located { client, ip, route: None, ..located };
+                let wire = dial(endpoint, &located, false, deadline).await.ok()?;
+                let replies = wire.send([role(), server_info()].concat(), limit).await.ok()?;
+                parse_connected(replies.first()?)?;
+                parse_run_id(replies.get(1)).ok()?
+            };
+            if let Some(Some(run_id)) =
+                timeout(endpoint.io(), limit.saturating_mul(2), identify).await
+            {
+                primaries.entry(run_id).or_insert_with(|| address.to_string());
+            }
+        }
+        primaries.into_values().collect()
+    }
+
     async fn connect_own(
         &self,
         role: ConnectionRole,
@@ -205,6 +232,10 @@ impl Backend for Server {
             let (round_trip, (capabilities, _)) =
                 (self.endpoint.now().since(sent), self.endpoint.last_opened());
             let mut found = parse_diagnostics(&replies, &capabilities, sent_unix, round_trip);
+            // The name of a cluster leads to all of its nodes on purpose.
+            if found.facts.cluster.is_none() {
+                found.primaries_of_name = self.primaries_of_name().await;
+            }
             if let Source::Sentinels(watch, _) = &self.endpoint.source {
                 let named = |(address, priority): (Address, _)| (address.to_string(), priority);
                 let listed = watch.priorities().await;

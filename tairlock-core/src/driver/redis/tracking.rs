@@ -77,12 +77,14 @@ impl Tracking {
 async fn connect(
     endpoint: &Arc<Endpoint>,
     generation: Generation,
-    Located { client, ip, issued, .. }: Located,
+    located: Located,
     channel: Option<PubSubChannel>,
     on_invalidation: OnInvalidation,
     deadline: Timestamp,
 ) -> Result<RedisConnection, BackendError> {
-    let (network, failed) = (&endpoint.settings.network, |error| dial_error(&error, &client));
+    let (network, failed) =
+        (&endpoint.settings.network, |error| dial_error(&error, &located.client));
+    let (client, ip) = located.direct().map_err(failed)?;
     let mut pushed = None;
     if network.is_multiplexed() {
         let on_push = Some(generation.filter(Arc::clone(&on_invalidation)));
@@ -96,18 +98,14 @@ async fn connect(
     }
     let (wire, subscriber, subscribed, channel) = match pushed {
         Some(wire) => {
-            select_database(&*wire, &client, deadline.since(endpoint.now())).await?;
+            select_database(&*wire, &located.client, deadline.since(endpoint.now())).await?;
             (wire, None, None, channel)
         }
         None => {
-            let older = Located {
-                client: resp2(&client).map_err(failed)?,
-                ip,
-                issued: None,
-                primary: None,
-            };
+            let older =
+                Located { client: resp2(&located.client).map_err(failed)?, ..located.clone() };
             let subscriber = InvalidationSubscriber::open(
-                &older.client,
+                &client,
                 endpoint.timeouts().connect,
                 channel,
                 generation.clone(),
@@ -118,7 +116,7 @@ async fn connect(
             (wire, Some(subscriber), Some(subscribed), None)
         }
     };
-    let connection = RedisConnection::new(wire, endpoint, generation, issued);
+    let connection = RedisConnection::new(wire, endpoint, generation, Some(&located));
     let commands = dialect::enable_tracking(subscribed.map(|of| of.id), channel.as_ref());
     let replies = connection.send(commands, deadline).await?;
     dialect::check_tracking(replies.first())?;
