@@ -58,6 +58,23 @@ pub fn unquoted(text: &str) -> &str {
     inner.map_or(text, |inner| inner.trim_matches(is_padding))
 }
 
+/// Returns the name of what [`unquoted`] removes from `value`.
+pub(super) fn padding_of(value: &str) -> Option<&'static str> {
+    let is_quote = |letter| matches!(letter, '"' | '\'');
+    let inner = unquoted(value);
+    if inner == value {
+        None
+    } else if value.matches(is_quote).count() > inner.matches(is_quote).count() {
+        Some("quotes")
+    } else if value.contains('\r') {
+        Some("a carriage return")
+    } else if value.contains('\u{feff}') {
+        Some("a byte order mark")
+    } else {
+        Some("white space")
+    }
+}
+
 const fn is_padding(letter: char) -> bool {
     letter.is_whitespace() || letter == '\u{feff}'
 }

@@ -6,7 +6,7 @@
 use std::ffi::OsString;
 
 use super::settings::Naming;
-use crate::driver::redis::url::unquoted;
+use crate::driver::redis::url::padding_of;
 
 const IGNORED: &str = "tairlock ignores that";
 const KEPT: &str = "that counts as a part of it";
@@ -48,21 +48,4 @@ pub fn prefix_flag_warning(prefix: &str) -> Option<String> {
 
 fn describe(name: &str, value: &str, effect: &str) -> Option<String> {
     Some(format!("{name} has {} around its value; {effect}", padding_of(value)?))
-}
-
-/// Returns the name of what surrounds `value`.
-pub(super) fn padding_of(value: &str) -> Option<&'static str> {
-    let is_quote = |letter| matches!(letter, '"' | '\'');
-    let inner = unquoted(value);
-    if inner == value {
-        None
-    } else if value.matches(is_quote).count() > inner.matches(is_quote).count() {
-        Some("quotes")
-    } else if value.contains('\r') {
-        Some("a carriage return")
-    } else if value.contains('\u{feff}') {
-        Some("a byte order mark")
-    } else {
-        Some("white space")
-    }
 }

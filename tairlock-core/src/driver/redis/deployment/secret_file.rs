@@ -7,8 +7,11 @@ use std::{
     sync::Mutex,
 };
 
-use super::padding::padding_of;
-use crate::{ConfigError, driver::lock, key::escape::Escaped};
+use crate::{
+    ConfigError,
+    driver::{lock, redis::url::padding_of},
+    key::escape::Escaped,
+};
 
 /// A file that a setting names.
 pub(super) struct SecretFile {
