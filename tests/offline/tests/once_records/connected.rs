@@ -44,7 +44,7 @@ async fn run_without_a_replica_for_its_whole_wait_leaves_nothing() {
         assert!(call.is_finished());
         let refused = call.await.unwrap();
         assert!(matches!(refused, Err(Error::NotReplicated { acked: 0, .. })), "{refused:?}");
-        store.assert_free("k");
+        store.assert_released("k");
         assert_eq!(next_caller(&store).await.unwrap(), 99);
     }
 }
