@@ -67,7 +67,9 @@ pub fn parse_testimony(replies: &[Reply]) -> Option<Testimony> {
     for replica in replicas {
         // A former primary that is yet to become a replica is missing because of its own failover, and not of a partition.
         let is_primary = matches!(field(replica, "role-reported"), Some("master" | "primary"));
-        if !is_primary && !has_flag(replica, &UNREACHED)? {
+        // After a failover, a silent former primary is listed without flags for seconds. It has never replied as a replica.
+        let is_unheard = field(replica, "runid") == Some("");
+        if !is_primary && !is_unheard && !has_flag(replica, &UNREACHED)? {
             candidates.push((address_in(replica)?, detached_time(replica).unwrap_or_default()));
         }
     }
@@ -275,6 +277,7 @@ mod tests {
             "ip a port 2 flags slave master-link-status err master-link-down-time 3000",
             "ip a port 3 flags slave,disconnected",
             "ip a port 4 flags s_down,slave",
+            "ip a port 5 runid  flags slave",
         ];
         let expected =
             [(1, 0), (2, 2)].map(|it| (Address::new("a", it.0), Duration::from_secs(it.1)));
