@@ -3,7 +3,7 @@
 use std::{convert::Infallible, env, path::PathBuf, time::Duration};
 
 use clap::{Arg, Args};
-use tairlock_core::driver::redis::deployment::{Naming, TargetSettings, is_on};
+use tairlock_core::driver::redis::deployment::{Naming, TargetSettings, is_on, unquoted};
 
 use super::time::duration;
 
@@ -130,7 +130,7 @@ pub(crate) struct TargetArguments {
         env = "TAIRLOCK_TIMEOUT", hide_env_values = true,
         value_name = "TIME",
         default_value = "1s",
-        value_parser = duration
+        value_parser = |text: &str| duration(unquoted(text))
     )]
     pub(crate) timeout: Duration,
 }
@@ -158,7 +158,7 @@ fn switch(value: &str) -> Result<bool, Infallible> {
 }
 
 /// Takes an empty variable for an unset one, as in `TAIRLOCK_CA=${CA}` from a template.
-fn without_empty_variable(argument: Arg) -> Arg {
+pub(super) fn without_empty_variable(argument: Arg) -> Arg {
     match argument.get_env().and_then(env::var_os) {
         Some(value) if value.is_empty() => argument.env(None),
         _ => argument,
@@ -166,7 +166,7 @@ fn without_empty_variable(argument: Arg) -> Arg {
 }
 
 /// The environment variables that a command under a lock does not receive. It keeps the label, so that a job's locks have one name.
-pub(crate) const VARIABLES: [&str; 11] = [
+pub(crate) const VARIABLES: [&str; 12] = [
     "TAIRLOCK_URL",
     "TAIRLOCK_CLUSTER",
     "TAIRLOCK_SENTINEL",
@@ -178,4 +178,5 @@ pub(crate) const VARIABLES: [&str; 11] = [
     "TAIRLOCK_CERT_KEY",
     "TAIRLOCK_PREFIX",
     "TAIRLOCK_TIMEOUT",
+    "TAIRLOCK_CONFIRM",
 ];

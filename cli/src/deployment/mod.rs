@@ -2,19 +2,20 @@
 
 mod nodes;
 
-use std::sync::OnceLock;
+use std::{env, sync::OnceLock};
 
 use anyhow::bail;
 use tairlock::{Client, ClientBuilder, ConfigError};
 use tairlock_core::{
     client::url_options::UrlOptions,
-    driver::redis::{address, deployment::Deployment as Servers, tls::choose_cryptography},
+    driver::redis::{
+        address,
+        deployment::{Deployment as Servers, padding_warnings, prefix_flag_warning, read_confirm},
+        tls::choose_cryptography,
+    },
 };
 
-use crate::{
-    arguments::TargetArguments,
-    output::{report, shown},
-};
+use crate::{arguments::TargetArguments, output::report};
 pub(crate) use nodes::NodeConnection;
 
 /// The servers, by the way in which they work together.
@@ -41,9 +42,12 @@ impl Deployment {
 
     fn parse(arguments: &TargetArguments) -> Result<Self, ConfigError> {
         choose_cryptography();
+        warn_of_padding(&arguments.prefix);
         let mut options = UrlOptions::default();
         let servers = arguments.settings().open(&mut options)?;
-        warn(options.check(arguments.prefix.as_bytes())?, &arguments.prefix);
+        if let Some(ignored) = options.check(arguments.prefix.as_bytes())? {
+            report(&format!("a part of the server's address is ignored: {ignored}"));
+        }
         Ok(match servers {
             Servers::Server(server) => Self::Server(server),
             Servers::Cluster(seeds) => Self::Cluster(seeds),
@@ -64,23 +68,16 @@ impl Deployment {
     }
 }
 
-/// Reports what the arguments probably do not mean.
-fn warn(ignored: Option<String>, prefix: &str) {
-    if let Some(ignored) = ignored {
-        report(&format!("a part of the server's address is ignored: {ignored}"));
-    }
-    // It is not trimmed, because running programs with the same setting have their locks under it.
-    if prefix.trim() != prefix {
-        report(&format!(
-            "the prefix \"{}\" has white space, which is part of every key",
-            shown(prefix)
-        ));
-    }
+/// Reports quotes and white space around the values of variables, and around a `prefix` that no variable has set.
+fn warn_of_padding(prefix: &str) {
+    let is_flag = env::var_os("TAIRLOCK_PREFIX").is_none_or(|variable| variable != prefix);
+    let of_flag = prefix_flag_warning(prefix).filter(|_| is_flag);
+    padding_warnings(env::var_os).iter().chain(&of_flag).for_each(|warning| report(warning));
 }
 
 /// Connects to the servers that the arguments name.
 pub(crate) async fn connect(arguments: &TargetArguments) -> anyhow::Result<Client> {
-    Ok(Deployment::new(arguments)?.target(builder(arguments)).build().await?)
+    Ok(Deployment::new(arguments)?.target(builder(arguments)?).build().await?)
 }
 
 /// A client that can be asked about holders.
@@ -99,7 +96,7 @@ pub(crate) async fn connect_sources(arguments: &TargetArguments) -> anyhow::Resu
     let mut sources = Vec::new();
     for member in members {
         let server = Some(address(member.get_connection_info()));
-        match builder(arguments).redis_client(member).build().await {
+        match builder(arguments)?.redis_client(member).build().await {
             Ok(client) => sources.push(Source { server, client }),
             // The others may know the holder.
             Err(error) => report(&error.to_string()),
@@ -121,12 +118,12 @@ pub(crate) async fn connect_for_diagnosis(
     }
     let mut clients = Vec::new();
     for node in deployment.nodes(arguments.timeout).await? {
-        clients.push(builder(arguments).redis_client(node).build().await?);
+        clients.push(builder(arguments)?.redis_client(node).build().await?);
     }
     Ok(clients)
 }
 
-fn builder(arguments: &TargetArguments) -> ClientBuilder {
+fn builder(arguments: &TargetArguments) -> Result<ClientBuilder, ConfigError> {
     type Callback = Box<dyn Fn(&str) -> Result<redis::TlsCertificates, ConfigError> + Send + Sync>;
     // All clients of this process share the last valid certificates.
     static CERTIFICATES: OnceLock<Option<Callback>> = OnceLock::new();
@@ -142,5 +139,6 @@ fn builder(arguments: &TargetArguments) -> ClientBuilder {
         .prefix(&arguments.prefix)
         .connect_timeout(arguments.timeout)
         .response_timeout(arguments.timeout);
-    arguments.label.iter().fold(builder, |builder, label| builder.label(label.clone()))
+    let builder = read_confirm(env::var_os)?.into_iter().fold(builder, ClientBuilder::confirm);
+    Ok(arguments.label.iter().fold(builder, |builder, label| builder.label(label.clone())))
 }

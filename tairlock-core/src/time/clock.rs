@@ -94,6 +94,11 @@ impl Clock {
         }
     }
 
+    /// Returns whether a test moves the clock, and its run must replay.
+    pub(crate) const fn is_virtual(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Returns random bits for a run that replays; `None` if the operating system provides them.
     #[must_use]
     pub fn random(&self) -> Option<u128> {

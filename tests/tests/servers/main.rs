@@ -1,5 +1,6 @@
 //! Tests on real servers beyond conformance: the commands that are sent, and the errors of faults.
 
+mod admission;
 mod auto_pipeline;
 mod cancel_safety;
 mod claims;
@@ -16,6 +17,7 @@ mod errors;
 mod executor;
 mod fairness;
 mod fences;
+mod host_names;
 mod hosted;
 mod limits;
 mod lost_replies;

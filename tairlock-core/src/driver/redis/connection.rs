@@ -14,17 +14,21 @@ use redis::{Client, RedisError};
 use super::{
     Dial, Wire,
     convert::{
-        address, handshake_error, refuses_hello, resp2, speaks_resp3, unused_key, with_limit_hint,
-        without_database, without_echo, without_lib_name,
+        address, handshake_error, refuses_hello, resp2, speaks_resp3, unused_key, without_database,
+        without_echo, without_lib_name,
     },
     endpoint::{Endpoint, Located, Source, unsent},
+    host_name::Route,
     login::Issued,
     refusal::refusal,
+    sentinel_watch::SentinelWatch,
     subscriber::InvalidationSubscriber,
 };
 use crate::{
     BackendError, BackendErrorKind, dialect,
-    dialect::{Batch, Capabilities, ConnectionDetection, Exchange, Reply},
+    dialect::{
+        Batch, Capabilities, ConnectionDetection, Exchange, Reply, detect::with_admission_hint,
+    },
     driver::{
         attempt::SharedAttempt,
         backend::{Call, Connection},
@@ -32,7 +36,7 @@ use crate::{
         lock,
     },
     op::{Op, Response},
-    proto::{ConnectPurpose, Generation, Invalidation, OnInvalidation},
+    proto::{Address, ConnectPurpose, Generation, Invalidation, OnInvalidation},
     telemetry::log_callback_failed,
     time::Timestamp,
 };
@@ -52,6 +56,10 @@ pub struct RedisConnection {
     login: Option<Mutex<Issued>>,
     /// The server's `run_id`, in a quorum.
     server_id: Option<Box<str>>,
+    /// The address by which the sentinels know the server.
+    primary: Option<Address>,
+    /// The address of the server's name that it leads to.
+    route: Option<Route>,
     /// The receiver of the news that the connection broke, if it tracks keys.
     on_invalidation: Option<OnInvalidation>,
     /// The connection that receives the invalidations, if this one cannot.
@@ -68,7 +76,7 @@ impl RedisConnection {
         wire: Box<dyn Wire>,
         endpoint: &Arc<Endpoint>,
         generation: Generation,
-        issued: Option<Issued>,
+        located: Option<&Located>,
     ) -> Self {
         Self {
             wire,
@@ -79,8 +87,10 @@ impl RedisConnection {
             last_reply: Mutex::new(endpoint.now()),
             round_trip: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
-            login: issued.filter(Issued::expires).map(Mutex::new),
+            login: located.and_then(|it| it.issued.clone()).filter(Issued::expires).map(Mutex::new),
             server_id: None,
+            primary: located.and_then(|it| it.primary.clone()),
+            route: located.and_then(|it| it.route.clone()),
             on_invalidation: None,
             subscriber: None,
         }
@@ -100,13 +110,16 @@ impl RedisConnection {
     /// # Errors
     /// The reason why there is none, with the server's address.
     pub async fn open(endpoint: &Arc<Endpoint>, is_background: bool) -> Result<Self, BackendError> {
+        let mut tried = None;
         let open = async |deadline: Timestamp| {
             let began = endpoint.now();
             let mut connection = loop {
-                let mut issued = None;
-                match Self::open_detected(endpoint, is_background, deadline, &mut issued).await {
+                match Self::open_detected(endpoint, is_background, deadline, &mut tried).await {
                     Ok(connection) => break connection,
-                    Err(error) => endpoint.login.on_failed(error, issued.as_ref())?,
+                    Err(error) => endpoint.login.on_failed(
+                        error,
+                        tried.as_mut().and_then(|it| it.issued.take()).as_ref(),
+                    )?,
                 }
             };
             endpoint.login.on_accepted();
@@ -119,27 +132,32 @@ impl RedisConnection {
             Ok(connection)
         };
         let opened = endpoint.attempt(ConnectPurpose::Commands, open).await;
+        // A rejected login or database would be the same at every address of the right server.
+        if opened.as_ref().is_err_and(BackendError::is_transient) {
+            endpoint.avoid(tried.and_then(|it| it.route).as_ref());
+        }
         opened.map_err(|error| error.with_address(&endpoint.address()))
     }
 
-    /// A proxy may close the first connections at a command that it does not know. `issued` receives the credentials of the last one.
+    /// A proxy may close the first connections at a command that it does not know. `tried` receives the address and the credentials
+    /// of the last one.
     async fn open_detected(
         endpoint: &Arc<Endpoint>,
         is_background: bool,
         deadline: Timestamp,
-        issued: &mut Option<Issued>,
+        tried: &mut Option<Located>,
     ) -> Result<Self, BackendError> {
         loop {
             let generation = endpoint.failovers.generation();
-            let (wire, client) = match &endpoint.source {
+            let (wire, located) = match &endpoint.source {
                 Source::Given(given) => (given.wire(deadline.since(endpoint.now())).await?, None),
                 _ => {
                     let located = endpoint.locate(deadline).await?;
-                    issued.clone_from(&located.issued);
-                    (dial(endpoint, &located, is_background, deadline).await?, Some(located.client))
+                    *tried = Some(located.clone());
+                    (dial(endpoint, &located, is_background, deadline).await?, Some(located))
                 }
             };
-            let connection = Self::new(wire, endpoint, generation, issued.clone());
+            let connection = Self::new(wire, endpoint, generation, located.as_ref());
             if let Source::Sentinels(..) = endpoint.source {
                 connection.check_role(deadline).await?;
             }
@@ -154,6 +172,9 @@ impl RedisConnection {
                 Err(error) if error.kind() == BackendErrorKind::Unreachable => error,
                 Err(error) => return Err(error),
             };
+            if let Some(refusal) = detection.refusal() {
+                return Err(refusal.clone());
+            }
             if matches!(&endpoint.source, Source::Given(given) if !given.reconnects()) {
                 let text = format!(
                     "{error}; this connection does not reconnect, so pass a URL or a `ConnectionManager` instead; \
@@ -162,8 +183,8 @@ impl RedisConnection {
                 return Err(BackendError::new(error.kind(), text));
             }
             if !detection.on_closed() {
-                let Some(client) = client else { return Err(error) };
-                return Err(explain(endpoint, client, error).await);
+                let Some(located) = located else { return Err(error) };
+                return Err(explain(endpoint, &located, error).await);
             }
         }
     }
@@ -195,6 +216,16 @@ impl RedisConnection {
 
     pub(super) const fn generation(&self) -> &Generation {
         &self.generation
+    }
+
+    /// Returns the sentinels that watch the server, and their address of it.
+    pub(super) fn sentinels(&self) -> Option<(&SentinelWatch, &Address)> {
+        let Source::Sentinels(watch, _) = &self.endpoint.source else { return None };
+        Some((watch, self.primary.as_ref()?))
+    }
+
+    pub(super) fn now(&self) -> Timestamp {
+        self.endpoint.now()
     }
 
     pub(super) fn last_reply(&self) -> Timestamp {
@@ -381,6 +412,7 @@ impl RedisConnection {
         self.generation.on_response(response);
         if Response::is_readonly_replica(response) {
             self.endpoint.on_broken(self.opened_at, response.as_ref().err());
+            self.endpoint.avoid(self.route.as_ref());
             return self.close();
         }
         let ends_connection = |response: &Result<Response, BackendError>| {
@@ -456,6 +488,7 @@ impl Connection for RedisConnection {
         self.is_closed.load(Ordering::Relaxed)
             || self.wire.is_broken()
             || self.generation.is_outdated()
+            || self.route.as_ref().is_some_and(Route::is_left)
     }
 
     fn is_suspect(&self) -> bool {
@@ -477,11 +510,13 @@ impl fmt::Debug for RedisConnection {
 /// Connects to a server, without HELLO if the server refuses it.
 pub(super) async fn dial(
     endpoint: &Endpoint,
-    Located { client, ip, .. }: &Located,
+    located: &Located,
     is_background: bool,
     deadline: Timestamp,
 ) -> Result<Box<dyn Wire>, BackendError> {
+    let client = &located.client;
     let dialing = async {
+        let (client, ip) = &located.direct()?;
         let order = |client| {
             let timeout = deadline.since(endpoint.now());
             Dial { client, ip: *ip, is_background, on_push: None, timeout }
@@ -525,7 +560,7 @@ pub(super) async fn select_database(
                  otherwise remove the database from the URL"
             )))
         }
-        Some(Reply::Error(error)) => Err(with_limit_hint(error)),
+        Some(Reply::Error(error)) => Err(with_admission_hint(error)),
         _ => Ok(()),
     });
     selected.map_err(|error| error.with_address(&address(info)))
@@ -544,7 +579,8 @@ pub(super) fn dial_error(error: &RedisError, client: &Client) -> BackendError {
     clippy::disallowed_methods,
     reason = "an async connection of redis-rs drops a reply that comes before its command"
 )]
-async fn explain(endpoint: &Endpoint, client: Client, error: BackendError) -> BackendError {
+async fn explain(endpoint: &Endpoint, located: &Located, error: BackendError) -> BackendError {
+    let Ok((client, _)) = located.direct() else { return error };
     let (outcome, lead) = Arc::<SharedAttempt<_>>::default().join();
     let timeout = endpoint.timeouts().connect / 2;
     let ask = move || lead.map(|lead| lead.finish(Ok(refusal(&client, timeout))));

@@ -3,6 +3,7 @@
 mod background;
 mod blocking;
 mod concurrent;
+mod connected;
 mod ends;
 mod errors;
 mod forgotten;

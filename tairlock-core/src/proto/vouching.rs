@@ -1,0 +1,259 @@
+//! The rule of [`Confirm::connected_of`](crate::Confirm::connected_of): when fewer than all replicas confirm a write.
+
+use std::time::Duration;
+
+use super::{cluster::topology::Address, sentinel::PrimaryView};
+use crate::time::Timestamp;
+
+/// What a write needs besides the acknowledgements that it has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lacking {
+    /// It counts.
+    Nothing,
+    /// It counts if the sentinels [vouch](Vouching) for the primary.
+    Sentinels,
+    /// It does not count, because it needs this number of acknowledgements.
+    Replicas(u32),
+}
+
+impl Lacking {
+    /// Judges a write to a primary with `all` replicas, of which `connected` were connected when `acked` had the write.
+    #[must_use]
+    pub fn of(all: u32, connected: u32, acked: u32) -> Self {
+        match connected.max(1) {
+            required if acked < required => Self::Replicas(required),
+            _ if acked < all => Self::Sentinels,
+            _ => Self::Nothing,
+        }
+    }
+}
+
+/// The answer of one sentinel.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Testimony {
+    /// The primary that it names.
+    pub view: PrimaryView,
+    /// The server that it takes for dead, or is replacing. From a promotion to the end of that failover, it is the old primary.
+    pub doubted: Option<Address>,
+    /// The time since the primary has last answered its `PING`.
+    pub silence: Duration,
+    /// The replicas that it reaches, and so could promote, each with the time for which it has certainly been without its link.
+    pub candidates: Vec<(Address, Duration)>,
+}
+
+impl Testimony {
+    /// Returns whether the sentinel, when it was asked at `asked_at`, had heard the primary since each candidate went missing.
+    ///
+    /// Otherwise: a partition cuts the primary and one replica off from the other replica and from the sentinels. The client reaches
+    /// both sides. The sentinels take seconds to flag the primary, and then promote the replica that lacks the writes of that time.
+    fn rules_out_partition(&self, write: &PartlyConfirmed, asked_at: Timestamp) -> bool {
+        let mut missing = self.candidates.iter().filter(|(it, _)| !write.replicas.contains(it));
+        missing.all(|(_, detached)| self.silence < asked_at.since(write.at).max(*detached))
+    }
+}
+
+/// A write that fewer than all replicas have acknowledged.
+#[derive(Clone, Debug)]
+pub struct PartlyConfirmed {
+    /// The server that has executed it.
+    pub primary: Address,
+    /// The replicas that have it.
+    pub replicas: Vec<Address>,
+    /// A time at which the other replicas were missing already.
+    pub at: Timestamp,
+}
+
+/// What the answers of the sentinels say about a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The write counts.
+    Vouched,
+    /// It does not count.
+    Refused,
+    /// An answer must be awaited.
+    Pending,
+    /// The sentinels must be asked again, when they have heard from the primary. They ping it once a second.
+    TooEarly,
+}
+
+/// The questions to all sentinels whether the primary is still in office, and their answers.
+///
+/// A replica may be missing because it has been promoted. The others follow the old primary for another second, and acknowledge
+/// writes that they discard later. In that second, only the sentinel that leads the failover knows of it. So a majority is not
+/// enough: every sentinel that can be reached has a veto, and its answer is awaited.
+///
+/// Callers share questions, but only those that were sent after their write. Otherwise: a sentinel vouches, a failover begins, the
+/// replica is promoted, another one acknowledges the write, and the earlier answer confirms it.
+#[derive(Debug)]
+pub struct Vouching {
+    /// The number of the latest request. A question serves all requests up to the one at which it was sent.
+    requested: u64,
+    /// For each sentinel, the last request that it has served, and its answer if it gave one, with the time of the question.
+    answers: Vec<(u64, Option<(Timestamp, Testimony)>)>,
+}
+
+impl Vouching {
+    /// Creates the state of `count` sentinels.
+    #[must_use]
+    pub fn new(count: usize) -> Self {
+        Self { requested: 0, answers: vec![(0, None); count] }
+    }
+
+    /// Requests new answers, and returns the number of the request.
+    pub const fn request(&mut self) -> u64 {
+        self.requested += 1;
+        self.requested
+    }
+
+    /// Returns the request for which sentinel number `index` must be asked now, if there is one.
+    #[must_use]
+    pub fn due(&self, index: usize) -> Option<u64> {
+        (self.answers[index].0 < self.requested).then_some(self.requested)
+    }
+
+    /// Takes the answer to a question that was sent after [`Vouching::due`] had returned `request`.
+    pub fn on_answer(
+        &mut self,
+        index: usize,
+        request: u64,
+        answer: Option<(Timestamp, Testimony)>,
+    ) {
+        self.answers[index] = (request, answer);
+    }
+
+    /// Judges `write` by the answers to `request`, which was made after it.
+    ///
+    /// A sentinel that `is_down` is awaited only for a majority. It often dies with a server, and would delay every call.
+    #[must_use]
+    pub fn verdict(
+        &self,
+        request: u64,
+        write: &PartlyConfirmed,
+        is_down: impl Fn(usize) -> bool,
+    ) -> Verdict {
+        let fresh = self.answers.iter().filter(|(served, _)| *served >= request);
+        let heard = fresh.filter_map(|(_, answer)| answer.as_ref());
+        if heard.clone().any(|(_, it)| it.doubted.as_ref() == Some(&write.primary)) {
+            return Verdict::Refused;
+        }
+        let is_majority = |count: usize| count * 2 > self.answers.len();
+        let has_majority = is_majority(heard.clone().count());
+        let is_awaited =
+            |index: usize| self.answers[index].0 < request && !(has_majority && is_down(index));
+        if (0..self.answers.len()).any(is_awaited) {
+            return Verdict::Pending;
+        }
+        let highest = heard.clone().map(|(_, it)| it.view.epoch).max();
+        let names_primary = |it: &Testimony| it.view.address == write.primary;
+        let mut leaders = heard.clone().filter(|(_, it)| Some(it.view.epoch) == highest);
+        if !has_majority || !leaders.all(|(_, it)| names_primary(it)) {
+            return Verdict::Refused;
+        }
+        // A sentinel that lags reports on a former primary.
+        let sure = heard.filter(|(at, it)| names_primary(it) && it.rules_out_partition(write, *at));
+        if is_majority(sure.count()) { Verdict::Vouched } else { Verdict::TooEarly }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Verdict::*, *};
+
+    fn server(port: u16) -> Address {
+        Address::new("h", port)
+    }
+
+    fn ms(millis: u64) -> Duration {
+        Duration::from_millis(millis)
+    }
+
+    /// A write to server 1, which replica 8 has.
+    fn write() -> PartlyConfirmed {
+        PartlyConfirmed { primary: server(1), replicas: vec![server(8)], at: Timestamp::default() }
+    }
+
+    fn names(port: u16, epoch: u64, doubted: Option<u16>) -> Option<(Timestamp, Testimony)> {
+        let view = PrimaryView { address: server(port), epoch: Some(epoch) };
+        let (doubted, candidates) = (doubted.map(server), vec![(server(8), ms(0))]);
+        Some((write().at, Testimony { view, doubted, silence: ms(500), candidates }))
+    }
+
+    /// Returns the verdict after the first sentinels of three have answered.
+    fn verdict(answers: &[Option<(Timestamp, Testimony)>], is_last_down: bool) -> Verdict {
+        let mut vouching = Vouching::new(3);
+        let request = vouching.request();
+        for (index, answer) in answers.iter().enumerate() {
+            vouching.on_answer(index, request, answer.clone());
+        }
+        vouching.verdict(request, &write(), |index| is_last_down && index == 2)
+    }
+
+    #[test]
+    fn missing_replica_that_sentinels_reach_needs_a_later_reply_of_the_primary() {
+        let reaches = |asked_after, detached| {
+            let (at, mut testimony) = names(1, 4, None)?;
+            testimony.candidates.push((server(9), ms(detached)));
+            Some((at + ms(asked_after), testimony))
+        };
+        for (asked_after, detached, expected) in
+            [(0, 0, TooEarly), (500, 500, TooEarly), (501, 0, Vouched), (0, 501, Vouched)]
+        {
+            let far = reaches(asked_after, detached);
+            assert_eq!(verdict(&[names(1, 4, None), far.clone(), far], false), expected);
+        }
+    }
+
+    #[test]
+    fn all_connected_replicas_must_acknowledge_and_at_least_one() {
+        for (connected, acked, lacking) in [
+            (2, 2, Lacking::Nothing),
+            (3, 3, Lacking::Nothing),
+            (3, 2, Lacking::Replicas(3)),
+            (2, 1, Lacking::Replicas(2)),
+            (1, 1, Lacking::Sentinels),
+            (1, 0, Lacking::Replicas(1)),
+            (0, 0, Lacking::Replicas(1)),
+        ] {
+            assert_eq!(Lacking::of(2, connected, acked), lacking, "{acked} of {connected}");
+        }
+    }
+
+    #[test]
+    fn one_sentinel_has_a_veto_that_is_awaited() {
+        let agrees = || names(1, 4, None);
+        assert_eq!(verdict(&[agrees(), agrees()], false), Pending);
+        assert_eq!(verdict(&[agrees(), agrees(), agrees()], false), Vouched);
+        assert_eq!(verdict(&[agrees(), agrees(), names(1, 4, Some(1))], true), Refused);
+        assert_eq!(verdict(&[names(1, 4, Some(1))], false), Refused);
+    }
+
+    #[test]
+    fn majority_must_answer() {
+        let agrees = || names(1, 4, None);
+        assert_eq!(verdict(&[agrees(), agrees(), None], false), Vouched);
+        assert_eq!(verdict(&[agrees(), agrees()], true), Vouched);
+        assert_eq!(verdict(&[agrees(), None], true), Pending);
+        assert_eq!(verdict(&[agrees(), None, None], false), Refused);
+    }
+
+    #[test]
+    fn highest_epoch_must_name_the_primary() {
+        let verdict = |last| verdict(&[names(1, 4, None), names(1, 4, None), last], false);
+        assert_eq!(verdict(names(2, 5, None)), Refused);
+        assert_eq!(verdict(names(2, 4, None)), Refused);
+        assert_eq!(verdict(names(2, 3, Some(2))), Vouched, "one that lags");
+        assert_eq!(verdict(names(1, 5, Some(2))), Vouched, "it still moves other replicas");
+    }
+
+    #[test]
+    fn question_from_before_a_write_does_not_vouch_for_it() {
+        let mut vouching = Vouching::new(1);
+        assert_eq!(vouching.due(0), None);
+        let (first, second) = (vouching.request(), vouching.request());
+        let asked = vouching.due(0).unwrap();
+        let late = vouching.request();
+        vouching.on_answer(0, asked, names(1, 4, None));
+        let verdicts = [first, second, late].map(|it| vouching.verdict(it, &write(), |_| false));
+        assert_eq!((verdicts, vouching.due(0)), ([Vouched, Vouched, Pending], Some(late)));
+    }
+}
