@@ -161,7 +161,8 @@ pub enum Coded {}
     message = "`{Self}` cannot be a versioned value",
     label = "not both `serde::Serialize` and `serde::de::DeserializeOwned`",
     note = "derive both, with the feature `serde` of tairlock (it is on by default); \
-            or name a codec: `client.versioned_with(key, codec)`, or `codec = …` in the attribute"
+            or name a codec: `client.versioned_with(key, codec)`, or `codec = …` in the attribute",
+    note = "in generic code, write the bound `T: tairlock::DefaultCodec`; `Coded` is its old name"
 )]
 pub trait DefaultCodec: Sized {
     /// The type's codec.
