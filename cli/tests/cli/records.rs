@@ -251,7 +251,7 @@ fn run_that_ends_unknown_during_the_wait_is_refused() {
             wait_until("the command waits", || {
                 cli.output(&["inspect", "order", "--json"]).json()[0]["waiters"] != json!(0)
             });
-            assert_eq!(cli.output(&["release", "--force", "order"]).code, Some(0));
+            assert_eq!(cli.output(&["release", "--force", "--yes", "order"]).code, Some(0));
             waiting.join().expect("its output")
         });
         assert!(refused.code == Some(122) && refused.stderr.contains("--run"), "{refused:?}");
