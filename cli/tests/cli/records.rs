@@ -274,7 +274,7 @@ fn run_that_ends_during_the_wait_for_another_key_is_refused() {
             cli.output(&["inspect", "a", "--json"]).json()[0]["waiters"] != json!(0)
         });
         for key in ["b", "a"] {
-            assert_eq!(cli.output(&["release", "--force", key]).code, Some(0));
+            assert_eq!(cli.output(&["release", "--force", "--yes", key]).code, Some(0));
         }
         waiting.join().expect("its output")
     });
