@@ -45,6 +45,11 @@ pub trait Io: Debug + Send + Sync {
         time::now()
     }
 
+    /// Returns the clock that [`Io::now`] reads.
+    fn clock(&self) -> Clock {
+        Clock::system()
+    }
+
     /// Sleeps until [`Io::now`] has reached `at`.
     fn sleep_until(&self, at: Timestamp) -> Sleep;
 

@@ -18,7 +18,6 @@ use crate::{
     doctor::Examination,
     op::{MemberSet, Op, PubSubChannel, Response},
     proto::{OnInvalidation, Quorum, QuorumRequest, UnackedReleases},
-    time::Clock,
 };
 
 /// Independent servers, of which a quorum must agree.
@@ -176,7 +175,7 @@ impl Connection for QuorumConnection {
                 timeout,
                 unacked,
             ));
-            let output = run(&request, self, None, (io, &Clock::system())).await;
+            let output = run(&request, self, None, (io, &io.clock())).await;
             *lock(&self.unacked) = lock(&request).unacked();
             output
         })

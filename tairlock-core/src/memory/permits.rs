@@ -203,7 +203,7 @@ impl Store {
         self.tracking.changed(key);
     }
 
-    /// Returns the tokens that hold permits at `key`, for simulations.
+    /// Returns the tokens that hold permits at `key`, for tests.
     #[must_use]
     pub fn permit_tokens(&self, key: &Key, now: Timestamp) -> Vec<Token> {
         match self.keys.get(key).filter(|entry| now < entry.expires) {

@@ -50,15 +50,15 @@ impl Release {
         Self { lease, handle, op, timeout: limit, ends_at, first_error, state }
     }
 
-    /// Returns the operation, for simulations that send it themselves; `None` if the lease was transferred.
-    #[must_use]
-    pub fn into_op(self) -> Option<Op> {
+    /// Returns the operation, for a test that sends it itself; `None` if the lease was transferred.
+    #[cfg(test)]
+    pub(crate) fn into_op(self) -> Option<Op> {
         self.op
     }
 
-    /// Ends the release with the reply to an operation that a simulation sent itself.
-    #[must_use]
-    pub fn with_reply(self, reply: Result<Response, BackendError>) -> ReleaseReply {
+    /// Ends the release with the reply to an operation that a test sent itself.
+    #[cfg(test)]
+    pub(crate) fn with_reply(self, reply: Result<Response, BackendError>) -> ReleaseReply {
         ReleaseReply { lease: self.lease, handle: self.handle, reply }
     }
 }

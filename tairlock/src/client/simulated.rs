@@ -2,25 +2,22 @@
 
 use std::sync::Arc;
 
-use tairlock_core::{
-    driver::{Io, backend::Backend},
-    time::Clock,
-};
+use tairlock_core::driver::{Io, backend::Backend};
 
 use super::Client;
 use crate::{ClientBuilder, ConfigError, driver::ClientCore};
 
-/// Returns a client with the options of `builder`, whose tasks, time and network are the caller's. Exempt from semantic
-/// versioning.
+/// Returns a client with the options of `builder`, whose tasks, time and network are the caller's, and its state. Exempt from
+/// semantic versioning.
 ///
 /// # Errors
 /// That of an option.
 pub fn __simulated_client(
     mut builder: ClientBuilder,
     io: Arc<dyn Io>,
-    clock: Clock,
     backend: Arc<dyn Backend>,
-) -> Result<Client, ConfigError> {
-    builder.config.clock = clock;
-    Ok(Client(Arc::new(ClientCore::new(io, backend, builder.config.validate()?))))
+) -> Result<(Client, Arc<ClientCore>), ConfigError> {
+    builder.config.clock = io.clock();
+    let core = Arc::new(ClientCore::new(io, backend, builder.config.validate()?));
+    Ok((Client(Arc::clone(&core)), core))
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum Level {
     /// The core's unit tests.
     Unit,
-    /// The simulations, and the drivers on the embedded store.
+    /// The simulation, and the drivers on the embedded store.
     Memory,
     /// The tests on real servers.
     Servers,
@@ -54,11 +54,11 @@ pub(crate) const UNIT: Suite = Suite {
 static SUITES: &[Suite] = &[
     UNIT,
     Suite {
-        prefixes: &["every_guarantee", "quorum::every_guarantee"],
-        environment: &[("TAIRLOCK_SEEDS", "48")],
+        prefixes: &["locks::every_guarantee"],
+        environment: &[("TAIRLOCK_SEEDS", "104")],
         harmless: Some("much never happened"),
-        folders: &["proto/", "lease/"],
-        ..all(Level::Memory, "sim")
+        folders: &["proto/", "lease/", "driver/"],
+        ..all(Level::Memory, "real_clients")
     },
     Suite {
         prefixes: &["memory / tokio", "memory / blocking"],
@@ -71,7 +71,11 @@ static SUITES: &[Suite] = &[
     all(Level::Memory, "once_records"),
     all(Level::Memory, "shutdown"),
     all(Level::Memory, "value_updates"),
-    Suite { folders: &["driver/"], ..all(Level::Memory, "real_clients") },
+    Suite {
+        prefixes: &["scenarios::", "seeded::", "locks::waiting::clients_in_a_loop"],
+        folders: &["driver/"],
+        ..all(Level::Memory, "real_clients")
+    },
     Suite {
         environment: &[("TAIRLOCK_SEED", "1"), ("TAIRLOCK_SEQUENCES", "100")],
         folders: &["dialect/", "memory/"],

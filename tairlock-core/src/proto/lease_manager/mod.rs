@@ -307,8 +307,8 @@ impl<R: Clone> LeaseManager<R> {
     }
 
     /// Returns the number of managed leases.
-    #[must_use]
-    pub fn lease_count(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn lease_count(&self) -> usize {
         self.leases.len()
     }
 

@@ -13,7 +13,7 @@ use std::{
 
 use tokio::{runtime::Builder, sync::oneshot};
 
-use super::{network, server};
+use super::{events, faults, server};
 use crate::random::Random;
 
 /// More polls than this at one instant are a busy loop.
@@ -111,7 +111,8 @@ impl Drop for World {
         // The drop of a guard or a call may start a task.
         loop {
             server::reset();
-            network::reset();
+            events::reset();
+            faults::reset();
             if TASKS.take().is_empty() {
                 break;
             }

@@ -2,12 +2,17 @@
 //!
 //! [`simulate`] runs a future in a new world. The other functions of this module work inside of it.
 
+mod clock;
+mod events;
 mod executor;
+mod faults;
 mod machine;
 mod network;
 mod server;
 
+pub use clock::Drift;
+pub use events::{Event, Execution, Reply, Request, observe, observe_all};
 pub use executor::{now, random, simulate, sleep, sleep_until, spawn, timeout};
-pub use machine::Machine;
-pub use network::{Fault, Faults, set_faults};
-pub use server::{Execution, observe};
+pub use faults::{Fault, Faults, set_faults};
+pub use machine::{Condition, Machine, Setup};
+pub use server::{Server, server};

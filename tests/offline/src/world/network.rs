@@ -1,9 +1,9 @@
-//! Connections between machines and the server, and the faults that requests meet on them.
+//! The connections between machines and servers.
 
 use std::{
-    cell::RefCell,
     collections::HashMap,
     fmt,
+    future::pending,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
@@ -14,153 +14,87 @@ use tairlock_core::{
         self, BoxFuture,
         backend::{Backend, Connection, ConnectionRole, SharedConnection},
     },
-    op::{Op, PubSubChannel, Response},
-    proto::{Invalidation, OnInvalidation, callers::QueueSupport},
+    op::{Op, PubSubChannel},
+    proto::{ConfirmSequence, Invalidation, OnInvalidation, callers::QueueSupport},
 };
 use tokio::sync::oneshot;
 
 use super::{
-    executor::{detach, next_id, now, random, sleep_until},
+    events::{Event, Execution, Reply, Request, report},
+    executor::{detach, next_id, now, random, sleep, sleep_until},
+    faults::{Fault, delay, draw_fault, latency},
     machine::Process,
-    server::{self, Execution},
+    server::server,
 };
 
-type Reply = Result<Response, BackendError>;
+type Connected = Result<SharedConnection, BackendError>;
 
-/// What happens to one request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// The request or its reply takes up to [`Faults::longest`].
-    Delayed,
-    /// The request never arrives.
-    RequestLost,
-    /// The request is executed, and no reply comes.
-    ReplyLost,
-    /// The connection closes. The request may or may not be executed.
-    Closed,
-    /// The request fails with a transient error which proves that it was not executed.
-    Refused,
-    /// The request is executed up to [`Faults::longest`] after its timeout.
-    Late,
-    /// The request is executed twice, and only the second execution is answered, as by a proxy that tries again.
-    Doubled,
-}
-
-impl Fault {
-    /// Every kind.
-    pub const ALL: [Self; 7] = [
-        Self::Delayed,
-        Self::RequestLost,
-        Self::ReplyLost,
-        Self::Closed,
-        Self::Refused,
-        Self::Late,
-        Self::Doubled,
-    ];
-}
-
-/// The condition of the network. The default has no faults.
-#[derive(Clone, Debug)]
-pub struct Faults {
-    /// The kinds of fault, which are equally likely.
-    pub kinds: Vec<Fault>,
-    /// The share of the requests that meet one, per thousand.
-    pub per_mille: u64,
-    /// The longest time that a message without a fault takes one way.
-    pub latency: Duration,
-    /// The longest delay by a fault.
-    pub longest: Duration,
-}
-
-impl Faults {
-    /// Returns a network on which `per_mille` of the requests meet one of `kinds`.
-    #[must_use]
-    pub fn of(kinds: &[Fault], per_mille: u64) -> Self {
-        let (latency, longest) = (Duration::from_millis(1), Duration::from_secs(3));
-        Self { kinds: kinds.to_vec(), per_mille, latency, longest }
-    }
-}
-
-impl Default for Faults {
-    fn default() -> Self {
-        Self::of(&[], 0)
-    }
-}
-
-thread_local! {
-    static FAULTS: RefCell<Faults> = RefCell::default();
-}
-
-/// Sets the faults of the requests that are sent from now on.
-pub fn set_faults(faults: Faults) {
-    FAULTS.set(faults);
-}
-
-pub(super) fn reset() {
-    FAULTS.take();
-}
-
-fn draw_fault() -> Option<Fault> {
-    FAULTS.with_borrow(|Faults { kinds, per_mille, .. }| {
-        random(|it| (!kinds.is_empty() && it.chance(*per_mille)).then(|| it.pick(kinds)))
-    })
-}
-
-fn up_to(longest: Duration) -> Duration {
-    Duration::from_micros(random(|it| it.between(20, (longest.as_micros() as u64).max(20))))
-}
-
-fn latency() -> Duration {
-    up_to(FAULTS.with_borrow(|it| it.latency))
-}
-
-/// Returns a delay by a fault. Short ones are as likely as long ones.
-fn delay() -> Duration {
-    up_to(FAULTS.with_borrow(|it| it.longest) / random(|it| it.pick(&[1, 10])))
-}
-
-/// The way from one machine to the server.
+/// The way from one machine to one server.
 #[derive(Debug)]
 pub(super) struct Route {
-    process: Arc<Process>,
-    /// Whether requests keep no order, as in the pool of a blocking client.
+    process: Process,
+    server: usize,
+    /// Whether each request has a connection to itself, as in the pool of a blocking client.
     is_pooled: bool,
     open: Mutex<HashMap<ConnectionRole, SharedConnection>>,
 }
 
 impl Route {
-    pub(super) fn new(process: Arc<Process>) -> Self {
-        Self { process, is_pooled: random(|it| it.chance(500)), open: Mutex::default() }
+    pub(super) fn new(process: Process, server: usize, is_pooled: bool) -> Self {
+        Self { process, server, is_pooled, open: Mutex::default() }
     }
 
-    fn link(&self, is_pooled: bool, on_push: Option<OnInvalidation>) -> Link {
-        let (process, state) = (Arc::clone(&self.process), Mutex::default());
-        Link(Arc::new(Ends { id: next_id(), process, is_pooled, on_push, state }))
+    fn connect(
+        &self,
+        is_ordered: bool,
+        on_push: Option<OnInvalidation>,
+    ) -> Result<Link, BackendError> {
+        let (process, number) = (self.process.clone(), self.server);
+        if now() < server(number, |it| it.down_until) {
+            return Err(BackendError::new(BackendErrorKind::Unreachable, "connection refused"));
+        }
+        let (id, state, disconnects) =
+            (next_id(), Mutex::default(), self.process.condition().disconnects);
+        let crashes = server(number, |it| it.crashes);
+        let ends =
+            Ends { id, process, server: number, crashes, disconnects, is_ordered, on_push, state };
+        Ok(Link(Arc::new(ends)))
+    }
+
+    fn shared(&self, role: ConnectionRole) -> Connected {
+        let is_confirmed =
+            matches!(role, ConnectionRole::ConfirmedCommands | ConnectionRole::ConfirmedBackground);
+        if self.is_pooled || is_confirmed {
+            return Ok(Arc::new(self.connect(false, None)?));
+        }
+        let mut open = self.open.lock().expect("no panic");
+        if open.get(&role).is_none_or(|it| it.is_broken()) {
+            open.insert(role, Arc::new(self.connect(true, None)?));
+        }
+        Ok(Arc::clone(&open[&role]))
     }
 }
 
 impl Backend for Route {
-    fn connection(
-        &self,
-        role: ConnectionRole,
-        _timeout: Duration,
-    ) -> BoxFuture<'_, Result<SharedConnection, BackendError>> {
-        let mut open = self.open.lock().expect("no panic");
-        open.retain(|_, connection| !connection.is_broken());
-        let connection =
-            open.entry(role).or_insert_with(|| Arc::new(self.link(self.is_pooled, None)));
-        Box::pin(std::future::ready(Ok(Arc::clone(connection))))
+    fn connection(&self, role: ConnectionRole, _timeout: Duration) -> BoxFuture<'_, Connected> {
+        Box::pin(async move {
+            let connected = self.shared(role);
+            if connected.is_err() {
+                sleep(latency() * 2).await;
+            }
+            connected
+        })
     }
 
     fn subscribe(
         &self,
         channel: PubSubChannel,
         on_push: OnInvalidation,
-    ) -> BoxFuture<'_, Result<SharedConnection, BackendError>> {
+    ) -> BoxFuture<'_, Connected> {
         Box::pin(async move {
-            sleep_until(now() + latency() * 4).await;
-            let link = self.link(false, Some(Arc::clone(&on_push)));
-            server::subscribe(&link, channel);
+            sleep(latency() * 4).await;
+            let link = self.connect(true, Some(Arc::clone(&on_push)))?;
+            server(self.server, |it| it.subscribe(channel, link.clone()));
             on_push(Invalidation::Subscribed);
             Ok(Arc::new(Subscription(link)) as SharedConnection)
         })
@@ -171,134 +105,208 @@ impl Backend for Route {
     }
 
     fn address(&self) -> String {
-        "the simulated server".to_owned()
+        format!("server {}", self.server)
     }
 }
 
-/// A connection. Unless it stands for a pool, its messages keep their order, and a fault breaks it.
+/// A connection.
 #[derive(Clone)]
 pub(super) struct Link(Arc<Ends>);
 
 struct Ends {
     id: u64,
-    process: Arc<Process>,
-    is_pooled: bool,
+    process: Process,
+    server: usize,
+    /// The counts of both ends when it was opened. A later crash or disconnect has closed it.
+    crashes: u64,
+    disconnects: u64,
+    is_ordered: bool,
     on_push: Option<OnInvalidation>,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
-struct State {
-    /// The arrival of the last request.
-    up: Duration,
-    /// The arrival of the last reply.
-    down: Duration,
+pub(super) struct State {
+    /// The arrivals of the last request and of the last reply.
+    last: [Duration; 2],
+    messages: u64,
+    /// The time at which the replica has its last write.
+    pub(super) replicated: Duration,
     /// Whether the client takes another connection for later calls.
     is_broken: bool,
     is_closed: bool,
 }
+
+const THERE: usize = 0;
+const BACK: usize = 1;
 
 impl Link {
     pub(super) fn id(&self) -> u64 {
         self.0.id
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn machine(&self) -> &str {
+        &self.0.process.name
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.0.state.lock().expect("no panic")
     }
 
-    /// Returns the arrival of a message that takes `time`, behind the `last` one in its direction.
-    fn arrival(&self, last: fn(&mut State) -> &mut Duration, time: Duration) -> Duration {
-        let mut state = self.state();
-        let last = last(&mut state);
-        let earliest = if self.0.is_pooled { now() } else { *last + Duration::from_nanos(1) };
-        *last = earliest.max(now() + time);
-        *last
+    fn has_crashed(&self) -> bool {
+        server(self.0.server, |it| it.crashes) != self.0.crashes
     }
 
-    /// Sends a message of the server to the client's listener.
-    pub(super) fn push(&self, deliver: impl FnOnce(&OnInvalidation) + 'static) {
-        let (link, at) = (self.clone(), self.arrival(|it| &mut it.down, latency()));
-        detach(async move {
-            sleep_until(at).await;
-            let is_closed = link.state().is_closed;
-            if let Some(on_push) = link.0.on_push.as_ref().filter(|_| !is_closed) {
-                deliver(on_push);
-            }
-        });
+    fn is_closed(&self) -> bool {
+        let is_closed =
+            self.state().is_closed || self.0.process.condition().disconnects != self.0.disconnects;
+        is_closed || self.has_crashed()
     }
 
     fn close(&self) -> Reply {
-        if !self.0.is_pooled {
-            let mut state = self.state();
-            (state.is_broken, state.is_closed) = (true, true);
-        }
-        server::unsubscribe(self);
+        let mut state = self.state();
+        (state.is_broken, state.is_closed) = (true, true);
+        drop(state);
+        server(self.0.server, |it| it.close_listeners(|link| link.id() == self.id()));
         Err(BackendError::ambiguous(BackendErrorKind::Unreachable, "the connection was closed"))
     }
 
-    /// Sends `op`. The returned future is its way there and back, which does not depend on its caller.
-    fn send(&self, op: Op, timeout: Duration) -> impl Future<Output = Option<Reply>> + use<> {
-        let (link, sent, fault) = (self.clone(), now(), draw_fault());
-        let (is_there, was_closed) = (random(|it| it.chance(500)), self.state().is_closed);
+    /// Puts a message on its way, which takes at least `time`. The future ends at its arrival.
+    fn travel(&self, direction: usize, time: Duration) -> impl Future<Output = ()> + use<> {
+        let (link, mut state) = (self.clone(), self.state());
+        // On a quorum, a pool lets a request wait for the one ahead of it, until that has timed out.
+        let is_ordered =
+            self.0.is_ordered || self.0.process.setup.quorum.is_some() && !state.is_broken;
+        let behind = if is_ordered { state.last[direction] } else { Duration::ZERO };
+        let at = (behind + Duration::from_nanos(1)).max(now() + time);
+        (state.last[direction], state.messages) = (at, state.messages + 1);
+        // Messages that were held up together arrive in their order.
+        let rank = Duration::from_nanos(state.messages);
+        async move {
+            let mut at = at;
+            while now() < at {
+                sleep_until(at).await;
+                let paused = server(link.0.server, |it| it.paused_until);
+                at = paused.max(link.0.process.condition().cut_off_until) + rank;
+            }
+        }
+    }
+
+    /// Sends a message of the server to the client's listener.
+    pub(super) fn push(&self, deliver: impl Fn(&OnInvalidation) + 'static) {
+        let (link, fault) = (self.clone(), draw_fault());
+        let arrival =
+            self.travel(BACK, if fault == Some(Fault::Delayed) { delay() } else { latency() });
+        let copies = match fault {
+            Some(Fault::ReplyLost) => 0,
+            Some(Fault::Doubled) => 2,
+            _ => 1,
+        };
+        self.0.process.run(|it| it.paused_until, async move {
+            arrival.await;
+            link.0.on_push.iter().cycle().take(copies).for_each(deliver);
+        });
+    }
+
+    /// Sends a request. The future is its way there and back, and ends with `None` if no reply comes.
+    fn send(
+        &self,
+        request: Request,
+        timeout: Duration,
+    ) -> impl Future<Output = Option<Reply>> + use<> {
+        let fault = draw_fault().filter(|_| !server(self.0.server, |it| it.is_spared));
+        let (link, is_there, was_closed) =
+            (self.clone(), random(|it| it.chance(500)), self.is_closed());
         let there = match fault {
             Some(Fault::Delayed) if is_there => delay(),
             Some(Fault::Late) => timeout.min(Duration::from_secs(10)) + delay(),
             _ => latency(),
         };
-        let mut arrivals = vec![self.arrival(|it| &mut it.up, there)];
-        if fault == Some(Fault::Doubled) {
-            arrivals.push(self.arrival(|it| &mut it.up, there + delay() / 10));
-        }
+        let mut copies = vec![self.travel(THERE, there)];
+        copies.extend(
+            (fault == Some(Fault::Doubled)).then(|| self.travel(THERE, there + delay() / 10)),
+        );
         async move {
-            let mut reply = None;
-            for at in arrivals {
-                sleep_until(at).await;
-                reply = Some(match fault {
-                    _ if was_closed => return Some(link.close()),
+            let mut last = None;
+            for arrival in copies {
+                arrival.await;
+                last = Some(match fault {
+                    _ if was_closed || link.has_crashed() => return Some(link.close()),
                     Some(Fault::RequestLost) => return None,
                     Some(Fault::Closed) if is_there => return Some(link.close()),
                     Some(Fault::Refused) => {
-                        Err(BackendError::new(BackendErrorKind::NotReady, "the server is loading"))
+                        (Err(BackendError::from_server("LOADING", "refused")), now())
                     }
-                    _ => link.execute_on_server(&op, sent, fault),
+                    _ => link.execute_on_server(&request, fault),
                 });
             }
+            let (reply, leaves) = last?;
             let back = match fault {
                 Some(Fault::ReplyLost) => return None,
                 Some(Fault::Delayed) if !is_there => delay(),
                 _ => latency(),
             };
-            sleep_until(link.arrival(|it| &mut it.down, back)).await;
-            let is_closed = link.state().is_closed || fault == Some(Fault::Closed);
-            if is_closed { Some(link.close()) } else { reply }
+            link.travel(BACK, leaves.saturating_sub(now()) + back).await;
+            Some(if link.is_closed() || fault == Some(Fault::Closed) {
+                link.close()
+            } else {
+                reply
+            })
         }
     }
 
-    fn execute_on_server(&self, op: &Op, sent: Duration, fault: Option<Fault>) -> Reply {
-        let response = server::execute(op, self.0.on_push.is_some().then_some(self.0.id));
-        let machine = Arc::clone(&self.0.process.name);
-        let execution = Execution { at: now(), sent, machine, op: op.clone(), response, fault };
-        server::report(&execution);
-        execution.response
+    fn execute_on_server(&self, request: &Request, fault: Option<Fault>) -> (Reply, Duration) {
+        if self.0.process.setup.lacks_queues && matches!(request.op, Op::Enter(_)) {
+            return (Err(BackendError::from_server("NOPERM", "this user has no queues")), now());
+        }
+        report(Event::Arrived(request));
+        let Request { sent, machine, server: number, op } = request.clone();
+        let (response, leaves) = server(number, |it| it.execute(&op, self));
+        let execution = Execution { at: now(), sent, machine, server: number, op, response, fault };
+        report(Event::Executed(&execution));
+        (execution.response, leaves)
+    }
+
+    fn request(&self, op: Op) -> Request {
+        Request {
+            sent: now(),
+            machine: Arc::clone(&self.0.process.name),
+            server: self.0.server,
+            op,
+        }
+    }
+
+    /// Sends `op`, which goes its way even if this future is dropped.
+    async fn exchange(&self, op: Op, timeout: Duration) -> Reply {
+        let ((sender, receiver), way) = (oneshot::channel(), self.send(self.request(op), timeout));
+        detach(async move { _ = way.await.map(|reply| sender.send(reply)) });
+        let reply = async { if let Ok(reply) = receiver.await { reply } else { pending().await } };
+        driver::timeout(&self.0.process, timeout, reply).await.unwrap_or_else(|| {
+            self.state().is_broken = true;
+            Err(BackendError::ambiguous(BackendErrorKind::Timeout, "no reply in time"))
+        })
     }
 }
 
 impl Connection for Link {
     fn execute<'a>(&'a self, op: &'a Op, timeout: Duration) -> BoxFuture<'a, Reply> {
         Box::pin(async move {
-            let ((sender, receiver), way) = (oneshot::channel(), self.send(op.clone(), timeout));
-            detach(async move { _ = way.await.map(|reply| sender.send(reply)) });
-            let reply = async {
-                match receiver.await {
-                    Ok(reply) => reply,
-                    Err(_) => std::future::pending().await,
+            let request = self.request(op.clone());
+            report(Event::Sent(&request));
+            let reply = match op {
+                Op::Confirmed(confirmed) if server(self.0.server, |it| it.has_replica()) => {
+                    let mut sequence = ConfirmSequence::new(confirmed);
+                    loop {
+                        let (op, timeout) = sequence.next_op();
+                        if let Some(reply) = sequence.on_reply(self.exchange(op, timeout).await) {
+                            break reply;
+                        }
+                    }
                 }
+                _ => self.exchange(op.clone(), timeout).await,
             };
-            driver::timeout(&*self.0.process, timeout, reply).await.unwrap_or_else(|| {
-                self.state().is_broken = !self.0.is_pooled;
-                Err(BackendError::ambiguous(BackendErrorKind::Timeout, "no reply in time"))
-            })
+            report(Event::Answered(&request, &reply));
+            reply
         })
     }
 
@@ -307,13 +315,13 @@ impl Connection for Link {
     }
 
     fn keeps_order(&self) -> bool {
-        !self.0.is_pooled
+        self.0.is_ordered
     }
 }
 
 impl fmt::Debug for Link {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Link({})", self.0.process.name)
+        write!(f, "Link({})", self.machine())
     }
 }
 
@@ -329,6 +337,7 @@ impl Connection for Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        _ = self.0.close();
+        let link = self.0.clone();
+        detach(async move { _ = link.close() });
     }
 }

@@ -1,8 +1,8 @@
-//! The server of a world, and the observers of what it executes.
+//! [`Server`]: the embedded store with a clock, a replica and faults of its own.
 
-use std::{cell::RefCell, sync::Arc, time::Duration};
+use std::{cell::RefCell, collections::VecDeque, fmt, rc::Rc, time::Duration};
 
-use tairlock::BackendError;
+use tairlock::{BackendError, Confirm};
 use tairlock_core::{
     memory::Store,
     op::{Op, PubSubChannel, Response},
@@ -10,88 +10,186 @@ use tairlock_core::{
 };
 
 use super::{
-    executor::now,
-    machine::ORIGIN,
-    network::{Fault, Link},
+    clock::Drift,
+    events::Reply,
+    executor::{now, random},
+    network::Link,
 };
 
-/// One execution of a request on the server.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Execution {
-    /// The true time of the execution.
-    pub at: Duration,
-    /// The true time at which the request was first polled.
-    pub sent: Duration,
-    /// The name of the machine that sent it.
-    pub machine: Arc<str>,
-    /// The request.
-    pub op: Op,
-    /// The server's response, which may never reach the client.
-    pub response: Result<Response, BackendError>,
-    /// The fault that the request or its reply meets.
-    pub fault: Option<Fault>,
-}
+/// The time for which a server waits for its replica.
+const ACK_TIMEOUT: Duration = Duration::from_millis(80);
 
-type Observer = Box<dyn FnMut(&Execution)>;
+/// Code that answers requests in place of [`Server::apply`].
+type Wrapper = Rc<dyn Fn(&mut Server, &Op) -> Reply>;
+
+/// A server of a world. Each time is that of a fault's end, and must never be lowered.
+#[derive(Default)]
+pub struct Server {
+    /// Its data.
+    pub store: Store,
+    /// Its clock.
+    pub clock: Drift,
+    /// Requests wait.
+    pub paused_until: Duration,
+    /// It answers every request with the error of this code.
+    pub refusing: (&'static str, Duration),
+    /// Whether its messages meet none of the [`Faults`](super::Faults).
+    pub is_spared: bool,
+    /// The code that answers its requests, if that is not [`Server::apply`].
+    pub wrapper: Option<Wrapper>,
+    pub(super) down_until: Duration,
+    pub(super) crashes: u64,
+    /// The states of the store, each with the time at which the replica has it. It has the first one already.
+    replica: VecDeque<(Duration, Store)>,
+    listeners: Vec<(PubSubChannel, Link)>,
+    /// The listener that has sent the present request.
+    tracking: Option<u64>,
+}
 
 thread_local! {
-    static STORE: RefCell<Store> = RefCell::default();
-    static LISTENERS: RefCell<Vec<(PubSubChannel, Link)>> = const { RefCell::new(Vec::new()) };
-    static OBSERVERS: RefCell<Vec<Observer>> = const { RefCell::new(Vec::new()) };
+    static SERVERS: RefCell<Vec<Server>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Calls `observer` after each execution, for the rest of the run.
-pub fn observe(observer: impl FnMut(&Execution) + 'static) {
-    OBSERVERS.with_borrow_mut(|all| all.push(Box::new(observer)));
-}
-
-/// Subscribes `link` to `channel`, and to the keys that it will query.
-pub(super) fn subscribe(link: &Link, channel: PubSubChannel) {
-    STORE.with_borrow_mut(|store| store.subscribe(channel.clone()));
-    LISTENERS.with_borrow_mut(|all| all.push((channel, link.clone())));
-}
-
-pub(super) fn unsubscribe(link: &Link) {
-    let at = LISTENERS.with_borrow(|all| all.iter().position(|(_, it)| it.id() == link.id()));
-    let Some(at) = at else { return };
-    let (channel, _) = LISTENERS.with_borrow_mut(|all| all.remove(at));
-    let is_shared = LISTENERS.with_borrow(|all| all.iter().any(|(it, _)| *it == channel));
-    STORE.with_borrow_mut(|store| {
-        store.unsubscribe(link.id());
-        if !is_shared {
-            store.unsubscribe_channel(&channel);
+/// Calls `change` with the server `number`, which then tells its listeners what has changed.
+pub fn server<T>(number: usize, change: impl FnOnce(&mut Server) -> T) -> T {
+    SERVERS.with_borrow_mut(|all| {
+        if all.len() <= number {
+            all.resize_with(number + 1, Server::default);
         }
-    });
-}
-
-pub(super) fn execute(op: &Op, listener: Option<u64>) -> Result<Response, BackendError> {
-    let (response, messages, invalidations) = STORE.with_borrow_mut(|store| {
-        let response = match listener {
-            Some(listener) => store.apply_tracked(listener, op, ORIGIN + now()),
-            None => store.apply(op, ORIGIN + now()),
-        };
-        (response, store.take_messages(), store.take_invalidations())
-    });
-    LISTENERS.with_borrow(|all| {
-        for (channel, link) in all {
-            for (_, message) in messages.iter().filter(|(to, _)| to == channel).cloned() {
-                link.push(move |to| to(Invalidation::Message(&message)));
-            }
-            for (_, key) in invalidations.iter().filter(|(to, _)| *to == link.id()).cloned() {
-                link.push(move |to| to(Invalidation::Key(key.as_bytes())));
-            }
-        }
-    });
-    response
-}
-
-pub(super) fn report(execution: &Execution) {
-    OBSERVERS.with_borrow_mut(|all| all.iter_mut().for_each(|observer| observer(execution)));
+        let output = change(&mut all[number]);
+        all[number].notify();
+        output
+    })
 }
 
 pub(super) fn reset() {
-    STORE.take();
-    LISTENERS.take();
-    OBSERVERS.take();
+    SERVERS.take();
+}
+
+impl Server {
+    /// The one confirmation that a server with a replica gives.
+    pub const CONFIRM: Confirm = Confirm::replicas(1).timeout(ACK_TIMEOUT);
+
+    /// Executes `op` as a correct server does.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub fn apply(&mut self, op: &Op) -> Reply {
+        match self.tracking {
+            Some(listener) => self.store.apply_tracked(listener, op, self.clock.now()),
+            None => self.store.apply(op, self.clock.now()),
+        }
+    }
+
+    /// Closes all connections, loses the requests on their way, and refuses connections for `downtime`.
+    pub fn crash(&mut self, downtime: Duration) {
+        self.crashes += 1;
+        self.down_until = self.down_until.max(now() + downtime);
+        self.close_listeners(|_| true);
+    }
+
+    /// Gives the server a replica, which has its present data and lags from now on.
+    pub fn replicate(&mut self) {
+        let mut copy = self.store.clone();
+        self.listeners.iter().for_each(|(channel, link)| forget(&mut copy, channel, link));
+        self.replica = [(now(), copy)].into();
+    }
+
+    /// Crashes, and goes on with the data that the replica has.
+    ///
+    /// # Panics
+    /// If there is no replica.
+    pub fn fail_over(&mut self, downtime: Duration) {
+        self.crash(downtime);
+        let received = self.replica.drain(..).rfind(|(at, _)| *at <= now());
+        self.store = received.expect("a replica").1;
+        self.replicate();
+    }
+
+    pub(super) fn has_replica(&self) -> bool {
+        !self.replica.is_empty()
+    }
+
+    /// Answers a request of `link`. Returns the reply, and the time at which it leaves.
+    pub(super) fn execute(&mut self, op: &Op, link: &Link) -> (Reply, Duration) {
+        if now() < self.refusing.1 {
+            return (Err(BackendError::from_server(self.refusing.0, "refused for a while")), now());
+        }
+        if let Op::WaitReplicas { .. } = op {
+            let (at, limit) = (link.state().replicated, now() + ACK_TIMEOUT);
+            return (Ok(Response::AckedReplicas((at <= limit).into())), at.min(limit));
+        }
+        self.tracking = self.listeners.iter().map(|(_, it)| it.id()).find(|id| *id == link.id());
+        let reply = match self.wrapper.clone() {
+            Some(wrapper) => wrapper(self, op),
+            None => self.apply(op),
+        };
+        self.tracking = None;
+        self.notify();
+        // `WAIT` covers only the writes of its own connection, and a request that finds its token may write nothing.
+        let is_found = matches!(
+            reply,
+            Ok(Response::AlreadyHeld | Response::GrantedFenced { already_held: true, .. })
+        );
+        if let Some(at) = self.feed_replica().filter(|_| !is_found) {
+            link.state().replicated = at;
+        }
+        (reply, now())
+    }
+
+    /// Returns the time at which the replica has the present data.
+    fn feed_replica(&mut self) -> Option<Duration> {
+        let last = self.replica.back()?.0;
+        let longest = random(|it| if it.chance(30) { 300 } else { 10 });
+        let at = last.max(now() + random(|it| it.ms(0, longest)));
+        let mut earlier = std::mem::take(&mut self.replica);
+        while earlier.get(1).is_some_and(|(at, _)| *at <= now()) {
+            earlier.pop_front();
+        }
+        self.replicate();
+        earlier.extend(self.replica.drain(..).map(|(_, copy)| (at, copy)));
+        self.replica = earlier;
+        Some(at)
+    }
+
+    /// Subscribes `link` to `channel`, and to the keys that it will query.
+    pub(super) fn subscribe(&mut self, channel: PubSubChannel, link: Link) {
+        self.close_listeners(|earlier| earlier.machine() == link.machine());
+        self.store.subscribe(channel.clone());
+        self.listeners.push((channel, link));
+    }
+
+    /// Ends subscriptions. A client may notice that at once, or only at its next request.
+    pub(super) fn close_listeners(&mut self, is_closed: impl Fn(&Link) -> bool) {
+        for (channel, link) in self.listeners.extract_if(.., |(_, link)| is_closed(link)) {
+            forget(&mut self.store, &channel, &link);
+            if random(|it| it.chance(700)) {
+                link.push(|to| to(Invalidation::Disconnected));
+            }
+        }
+    }
+
+    fn notify(&mut self) {
+        for (to, message) in self.store.take_messages() {
+            if let Some((_, link)) = self.listeners.iter().find(|(channel, _)| *channel == to) {
+                link.push(move |to| to(Invalidation::Message(&message)));
+            }
+        }
+        for (to, key) in self.store.take_invalidations() {
+            if let Some((_, link)) = self.listeners.iter().find(|(_, link)| link.id() == to) {
+                link.push(move |to| to(Invalidation::Key(key.as_bytes())));
+            }
+        }
+    }
+}
+
+fn forget(store: &mut Store, channel: &PubSubChannel, link: &Link) {
+    store.unsubscribe(link.id());
+    store.unsubscribe_channel(channel);
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.store.fmt(f)
+    }
 }

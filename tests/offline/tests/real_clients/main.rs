@@ -1,9 +1,7 @@
-//! Real clients on the test store, whose calls are polled late, cancelled, and met by faults.
-//!
-//! The simulations imitate the driver around the state machines. These tests run the driver itself, with its lease worker and
-//! its listener.
+//! The simulation: real clients in virtual time, whose calls are polled late, cancelled, and met by faults.
 
 mod executor;
+mod locks;
 mod network;
 mod scenarios;
 mod seeded;
