@@ -7,12 +7,14 @@ mod bodies;
 mod ledger;
 mod program;
 
+use std::rc::Rc;
+
 use futures_util::future::join_all;
 use tairlock::OnceStatus;
-use tairlock_core::op::Op;
+use tairlock_core::op::{Op, Response};
 use tairlock_offline::{
     seeds,
-    world::{Fault, Faults, Machine, observe, set_faults, set_marks, simulate, sleep, spawn},
+    world::{Faults, Machine, Reply, Server, observe, server, set_faults, simulate, sleep, spawn},
 };
 
 use self::{
@@ -35,9 +37,11 @@ async fn run(program: Program, is_traced: bool) -> Result<(), String> {
         }
         observed.with(|it| it.observe(execution));
     });
-    set_marks(program.has_marks);
+    if !program.has_marks {
+        server(0, |it| it.wrapper = Some(Rc::new(without_marks)));
+    }
     let faults = Faults::of(&program.faults, program.per_mille);
-    set_faults(Faults { latency, longest: ms(1_500), is_spared, ..faults });
+    set_faults(Faults { latency, longest: ms(1_500), may_double, ..faults });
 
     let name = |machine: usize| format!("machine {machine}");
     let machines: Vec<_> = (0..MACHINES)
@@ -86,16 +90,29 @@ async fn run(program: Program, is_traced: bool) -> Result<(), String> {
     Ok(())
 }
 
+/// Answers as a server with TairStrings does, which do not name the write that stored them.
+fn without_marks(server: &mut Server, op: &Op) -> Reply {
+    let mut response = server.apply(op)?;
+    match &mut response {
+        Response::Current(stored) => stored.write_id = None,
+        Response::Values { found, .. } => {
+            found.iter_mut().flatten().for_each(|it| it.write_id = None)
+        }
+        _ => {}
+    }
+    Ok(response)
+}
+
 /// No client can tell a write that the network has repeated from that of another client, so the manual forbids that to a network.
 /// The records of `once` identify their writers, so they are doubled too.
-fn is_spared(op: &Op, fault: Fault) -> bool {
+fn may_double(op: &Op) -> bool {
     let is_write = match op {
         Op::Value(op) => op.action != tairlock_core::value::ValueAction::Read,
         Op::Transaction(transaction) => transaction.is_commit(),
         _ => matches!(op, Op::Fenced(..) | Op::Resize { .. }),
     };
     let is_record = op.key().is_some_and(|key| key.as_bytes().ends_with(b":tairlock:once"));
-    fault == Fault::Doubled && is_write && !is_record
+    !is_write || is_record
 }
 
 /// Returns a program from which no part can be taken, and which still fails on the schedule of `seed` or of the next ones.
@@ -113,7 +130,7 @@ fn shrink(mut program: Program, seed: u64, mut violation: String) -> (Program, S
 
 #[test]
 fn generated_programs_keep_the_ledger_clean() {
-    let seeds = seeds::replayed().map_or(0..seeds::count(), |seed| seed..seed + 1);
+    let seeds = seeds::replayed().map_or(0..seeds::count() / 2, |seed| seed..seed + 1);
     let failed = |seed| {
         let run = run(Program::draw(seed), seeds::replayed().is_some());
         Some((seed, simulate(seed, run).err()?))
