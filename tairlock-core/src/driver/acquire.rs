@@ -11,7 +11,7 @@ use std::{
 use event_listener::EventListener;
 
 use super::{
-    backend::{self, ConnectionRole, SharedConnection},
+    backend::{self, Call, ConnectionRole, SharedConnection},
     client::ClientCore,
     guard::{Guard, end_drop_streak},
     io::BoxFuture,
@@ -263,7 +263,7 @@ impl<'a> AcquireCall<'a> {
             let (last, is_several) = (Some(Arc::clone(&connection)), !connection.keeps_order());
             *lock(&call.connections) = UsedConnections { last, is_several };
         }
-        let reply = connection.execute(op, remaining).await;
+        let reply = connection.execute(op, Call::default(), remaining).await;
         if may_be_overtaken(&reply) {
             calls.iter().for_each(|call| lock(&call.connections).is_several = true);
         }
@@ -306,7 +306,7 @@ impl Transport<Channel> for AcquireCall<'_> {
             let connecting = self.connection(op.connect_timeout(timeout));
             let (connection, remaining) =
                 backend::measured(&*self.client.io, connecting, timeout).await;
-            let reply = connection?.execute(&op, remaining).await;
+            let reply = connection?.execute(&op, Call::default(), remaining).await;
             if may_be_overtaken(&reply) {
                 lock(&self.connections).is_several = true;
             }

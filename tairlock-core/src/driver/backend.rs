@@ -142,18 +142,9 @@ pub trait Connection: Debug + Send + Sync {
     fn execute<'a>(
         &'a self,
         op: &'a Op,
+        call: Call,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, BackendError>>;
-
-    /// As [`Connection::execute`], with options.
-    fn call<'a>(
-        &'a self,
-        op: &'a Op,
-        _call: Call,
-        timeout: Duration,
-    ) -> BoxFuture<'a, Result<Response, BackendError>> {
-        self.execute(op, timeout)
-    }
 
     /// Sends commands that are no operation, and returns a reply for each.
     fn send_batch(
@@ -209,7 +200,7 @@ pub async fn execute(
     }
     let connecting = connection(backend, role.of(op), op.connect_timeout(timeout));
     let (connection, remaining) = measured(io, connecting, timeout).await;
-    connection?.execute(op, remaining).await
+    connection?.execute(op, Call::default(), remaining).await
 }
 
 /// Returns a connection for `role`, as [`Backend::connection`] does. One that is open costs no allocation.

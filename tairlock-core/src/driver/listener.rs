@@ -4,7 +4,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use super::{
-    backend::{Backend, SharedConnection},
+    backend::{Backend, Call, SharedConnection},
     io::Io,
     tracked::Tracked,
 };
@@ -58,7 +58,7 @@ impl Listener {
             }
             ListenerAccess::Unavailable(error) => return Err(error),
         };
-        let reply = connection.execute(op, timeout).await;
+        let reply = connection.execute(op, Call::default(), timeout).await;
         self.invalidations.on_reply(generation, &reply, self.clock.now());
         reply
     }

@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use super::{
-    backend::{Backend, Connection, ConnectionRole, SharedConnection},
+    backend::{Backend, Call, Connection, ConnectionRole, SharedConnection},
     io::BoxFuture,
 };
 use crate::{
@@ -81,6 +81,7 @@ impl Connection for MemoryConnection {
     fn execute<'a>(
         &'a self,
         op: &'a Op,
+        _call: Call,
         _timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, BackendError>> {
         Box::pin(async move { self.0.apply(op) })
@@ -121,6 +122,7 @@ impl Connection for MemorySubscription {
     fn execute<'a>(
         &'a self,
         op: &'a Op,
+        _call: Call,
         _timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, BackendError>> {
         Box::pin(async move { self.invalidations.apply(op) })

@@ -162,6 +162,7 @@ impl Connection for QuorumConnection {
     fn execute<'a>(
         &'a self,
         op: &'a Op,
+        _call: Call,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, BackendError>> {
         Box::pin(async move {
@@ -202,7 +203,7 @@ impl Transport<usize> for QuorumConnection {
                 let connecting = self.connection_for(member, &op, timeout);
                 let (connection, remaining) =
                     backend::measured(&*self.members.io, connecting, timeout).await;
-                connection?.call(&op, Call { ask: false, is_concurrent: true }, remaining).await
+                connection?.execute(&op, Call { ask: false, is_concurrent: true }, remaining).await
             };
             response.await.map_err(|error| {
                 if error.kind() == BackendErrorKind::Unreachable {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    backend::{Backend, Connection, ConnectionRole, SharedConnection},
+    backend::{Backend, Call, Connection, ConnectionRole, SharedConnection},
     io::BoxFuture,
     memory::MemoryBackend,
 };
@@ -118,7 +118,7 @@ impl TestConnection {
                     }
                     Ok(Response::AckedReplicas(acked))
                 }
-                (op, timeout) => self.execute(&op, timeout).await,
+                (op, timeout) => self.execute(&op, Call::default(), timeout).await,
             };
             if let Some(response) = sequence.on_reply(reply) {
                 return response;
@@ -131,6 +131,7 @@ impl Connection for TestConnection {
     fn execute<'a>(
         &'a self,
         op: &'a Op,
+        _call: Call,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, BackendError>> {
         Box::pin(async move {
@@ -147,7 +148,7 @@ impl Connection for TestConnection {
             clock.wait_for_background();
             let execute = |op: &Op| {
                 let mut cx = Context::from_waker(Waker::noop());
-                match self.connection.execute(op, timeout).as_mut().poll(&mut cx) {
+                match self.connection.execute(op, Call::default(), timeout).as_mut().poll(&mut cx) {
                     Poll::Ready(reply) => reply,
                     Poll::Pending => unreachable!("the embedded server replies at once"),
                 }

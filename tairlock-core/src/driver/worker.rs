@@ -16,7 +16,7 @@ use std::{
 use event_listener::{Event, EventListener};
 
 use super::{
-    backend::{self, Backend, ConnectionRole, SharedConnection},
+    backend::{self, Backend, Call, ConnectionRole, SharedConnection},
     io::{BoxFuture, Io},
     listener::Listener,
     lock,
@@ -185,14 +185,19 @@ impl Transport<LeaseChannel<SharedConnection>> for LeaseWorker {
     ) -> BoxFuture<'_, Result<Response, BackendError>> {
         Box::pin(async move {
             match channel {
-                LeaseChannel::Acquire(connection) => connection.execute(&op, timeout).await,
+                LeaseChannel::Acquire(connection) => {
+                    connection.execute(&op, Call::default(), timeout).await
+                }
                 LeaseChannel::Tracking => match &self.listener {
                     Some(listener) => listener.send(&op, timeout).await,
                     None => Err(no_listener()),
                 },
                 LeaseChannel::Members(members) => {
                     let connection = self.backend.connection_to(members);
-                    connection.expect("only a quorum names members").execute(&op, timeout).await
+                    connection
+                        .expect("only a quorum names members")
+                        .execute(&op, Call::default(), timeout)
+                        .await
                 }
                 LeaseChannel::Node(_) => {
                     let role = ConnectionRole::Background;

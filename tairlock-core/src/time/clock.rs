@@ -96,7 +96,7 @@ impl Clock {
 
     /// Returns whether a test moves the clock, and its run must replay.
     pub(crate) const fn is_virtual(&self) -> bool {
-        self.0.is_some()
+        !matches!(self.0, Source::System)
     }
 
     /// Returns random bits for a run that replays; `None` if the operating system provides them.

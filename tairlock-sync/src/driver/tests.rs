@@ -14,7 +14,7 @@ use tairlock_core::{
     client::config::ClientOptions,
     driver::{
         BoxFuture,
-        backend::{Backend, Connection, ConnectionRole, SharedConnection},
+        backend::{Backend, Call, Connection, ConnectionRole, SharedConnection},
         memory::MemoryBackend,
     },
     memory::SharedStore,
@@ -293,7 +293,7 @@ struct Unreliable {
 type Pending<'a, T> = BoxFuture<'a, Result<T, BackendError>>;
 
 impl Connection for Unreliable {
-    fn execute<'a>(&'a self, op: &'a Op, _timeout: Duration) -> Pending<'a, Response> {
+    fn execute<'a>(&'a self, op: &'a Op, _call: Call, _timeout: Duration) -> Pending<'a, Response> {
         Box::pin(async {
             let reply = self.store.apply(op);
             if self.loses_replies.load(Ordering::Relaxed) {

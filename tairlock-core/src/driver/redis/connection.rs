@@ -453,14 +453,6 @@ impl Connection for RedisConnection {
     fn execute<'a>(
         &'a self,
         op: &'a Op,
-        timeout: Duration,
-    ) -> BoxFuture<'a, Result<Response, BackendError>> {
-        self.call(op, Call::default(), timeout)
-    }
-
-    fn call<'a>(
-        &'a self,
-        op: &'a Op,
         call: Call,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, BackendError>> {

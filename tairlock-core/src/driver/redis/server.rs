@@ -17,7 +17,7 @@ use crate::{
     },
     doctor::Examination,
     driver::{
-        backend::{Backend, ConnectionRole, SharedConnection, measured},
+        backend::{Backend, Call, ConnectionRole, SharedConnection, measured},
         concurrent::Concurrent,
         io::{BoxFuture, Executor, timeout},
     },
@@ -208,7 +208,8 @@ impl Backend for Server {
             if let Some(redirects) = &settings.redirects
                 && let Some(probe) = redirects.probe(&settings.detection.prefix)
             {
-                let response = connection.execute(&probe, settings.timeouts.response).await;
+                let response =
+                    connection.execute(&probe, Call::default(), settings.timeouts.response).await;
                 if let Some(remedy) = redirects.on_probe(&response) {
                     crate::telemetry::log_cluster_node(&self.address(), remedy);
                 }

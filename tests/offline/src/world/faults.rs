@@ -62,6 +62,7 @@ impl Faults {
         let (latency, longest) = (Duration::from_millis(1), Duration::from_secs(3));
         Self {
             kinds: kinds.to_vec(),
+            may_double: |_| true,
             per_mille,
             shortest: Duration::from_micros(20),
             latency,

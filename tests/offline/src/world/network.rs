@@ -12,7 +12,7 @@ use tairlock::{BackendError, BackendErrorKind};
 use tairlock_core::{
     driver::{
         self, BoxFuture,
-        backend::{Backend, Connection, ConnectionRole, SharedConnection},
+        backend::{Backend, Call, Connection, ConnectionRole, SharedConnection},
     },
     op::{Op, PubSubChannel},
     proto::{ConfirmSequence, Invalidation, OnInvalidation, callers::QueueSupport},
@@ -290,7 +290,7 @@ impl Link {
 }
 
 impl Connection for Link {
-    fn execute<'a>(&'a self, op: &'a Op, timeout: Duration) -> BoxFuture<'a, Reply> {
+    fn execute<'a>(&'a self, op: &'a Op, _call: Call, timeout: Duration) -> BoxFuture<'a, Reply> {
         Box::pin(async move {
             let request = self.request(op.clone());
             report(Event::Sent(&request));
@@ -331,8 +331,8 @@ impl fmt::Debug for Link {
 struct Subscription(Link);
 
 impl Connection for Subscription {
-    fn execute<'a>(&'a self, op: &'a Op, timeout: Duration) -> BoxFuture<'a, Reply> {
-        self.0.execute(op, timeout)
+    fn execute<'a>(&'a self, op: &'a Op, _call: Call, timeout: Duration) -> BoxFuture<'a, Reply> {
+        self.0.execute(op, Call::default(), timeout)
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
     BackendError, BackendErrorKind, Key, dialect,
     driver::{
         attempt::SharedAttempt,
-        backend::{Connection, SharedConnection},
+        backend::{Call, Connection, SharedConnection},
         io::{BoxFuture, finished, timeout},
         lock,
         redis::tracking::Tracking,
@@ -62,6 +62,7 @@ impl Connection for ClusterListener {
     fn execute<'a>(
         &'a self,
         op: &'a Op,
+        _call: Call,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, BackendError>> {
         Box::pin(async move {

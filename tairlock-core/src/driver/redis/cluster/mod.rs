@@ -232,7 +232,7 @@ fn send<'a>(
     Box::pin(async move {
         let connecting = connections.connection(&request.to, request.op.connect_timeout(timeout));
         let (connection, remaining) = measured(io, connecting, timeout).await;
-        connection?.call(&request.op, Call { ask: request.ask, is_concurrent }, remaining).await
+        connection?.execute(&request.op, Call { ask: request.ask, is_concurrent }, remaining).await
     })
 }
 
@@ -339,6 +339,7 @@ impl Connection for ClusterConnection {
     fn execute<'a>(
         &'a self,
         op: &'a Op,
+        _call: Call,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, BackendError>> {
         Box::pin(self.cluster.dispatch(self, op, timeout))

@@ -232,14 +232,6 @@ impl Connection for Pool {
     fn execute<'a>(
         &'a self,
         op: &'a Op,
-        timeout: Duration,
-    ) -> BoxFuture<'a, Result<Response, BackendError>> {
-        self.call(op, Call::default(), timeout)
-    }
-
-    fn call<'a>(
-        &'a self,
-        op: &'a Op,
         call: Call,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, BackendError>> {
@@ -250,7 +242,7 @@ impl Connection for Pool {
                 && let Some(checkout) = self.try_checkout()
                 && let Some(connection) = checkout.connection()
             {
-                return connection.call(op, call, timeout).await;
+                return connection.execute(op, call, timeout).await;
             }
             match Box::pin(self.submit(Work::Op(op.clone(), call.ask), timeout)).await? {
                 Done::Op(response) => Ok(response),
