@@ -150,10 +150,6 @@ impl<T> fmt::Debug for Codec<T> {
     }
 }
 
-/// Makes the old name of [`DefaultCodec`] ambiguous. Otherwise rustc's messages use that name, because it sorts first.
-#[derive(Debug)]
-pub enum Coded {}
-
 /// A type with a default codec.
 ///
 /// With the feature `serde`, every type that serde can serialize and deserialize has JSON.

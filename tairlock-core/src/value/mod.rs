@@ -14,7 +14,7 @@ mod working_copy;
 
 use std::{fmt, sync::Arc, time::Duration};
 
-pub use codec::{Codec, Coded, DefaultCodec};
+pub use codec::{Codec, DefaultCodec};
 pub use fenced::{FencedAction, FencedSnapshot, FencedValue};
 pub use options::{DEFAULT_ATTEMPTS, DEFAULT_TIMEOUT, ValueRequest};
 pub use transaction::{Guard, MAX_VALUES, Part, Transaction};
