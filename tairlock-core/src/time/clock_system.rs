@@ -41,6 +41,11 @@ impl Clock {
         super::unix_micros()
     }
 
+    /// Returns whether a test moves the clock, and its run must replay.
+    pub(crate) const fn is_virtual(&self) -> bool {
+        false
+    }
+
     /// Returns random bits for a run that replays; `None` if the operating system provides them.
     #[must_use]
     pub const fn random(&self) -> Option<u128> {
