@@ -4,7 +4,7 @@
 //! library knows better. They reach the bodies that are being polled, so they must be made in the caller's task.
 //!
 //! There are two gates. The result of every public call passes [`report`], which `tests/tidy` checks. Every write of a value is an
-//! [`OpenWrite`] in `driver::value`.
+//! `OpenWrite` in `driver::value`.
 
 use super::reentrancy::for_each_held;
 use crate::{
