@@ -26,7 +26,7 @@ pub struct Invalidations<C> {
 
 /// Returns the error of an operation for the tracking connection of a client that has no listener.
 #[must_use]
-pub fn no_listener() -> BackendError {
+pub(crate) fn no_listener() -> BackendError {
     BackendError::new(BackendErrorKind::Unsupported, "this client polls")
 }
 
@@ -46,7 +46,7 @@ impl<C: Clone> Invalidations<C> {
 
     /// Returns the keys of the watched leases, for the client's lease manager.
     #[must_use]
-    pub const fn watched_keys(&self) -> &Arc<WatchedKeys> {
+    pub(crate) const fn watched_keys(&self) -> &Arc<WatchedKeys> {
         &self.watched
     }
 

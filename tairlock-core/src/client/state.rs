@@ -105,7 +105,7 @@ impl ClientState {
 
     /// Returns whether this process was forked from the one that created the client, and that still holds its locks.
     #[must_use]
-    pub fn is_forked(&self) -> bool {
+    pub(crate) fn is_forked(&self) -> bool {
         self.fork.is_forked()
     }
 
@@ -118,7 +118,7 @@ impl ClientState {
 
     /// Begins the acquisition of a lock.
     #[must_use]
-    pub fn begin_acquire(&self, options: &LockOptions) -> Acquire {
+    pub(crate) fn begin_acquire(&self, options: &LockOptions) -> Acquire {
         let (token, limit) = (self.next_token(options.label.as_ref()), self.timeouts.response);
         Acquire::new(&self.keys, options, token, limit, self.counted_seed(), self.clock.now())
             .with_fence_retention(self.fence_retention)
@@ -126,7 +126,7 @@ impl ClientState {
 
     /// Returns the token for one acquisition, with `label` or else that of the client.
     #[must_use]
-    pub fn next_token(&self, label: Option<&Label>) -> Token {
+    pub(crate) fn next_token(&self, label: Option<&Label>) -> Token {
         Token::generate_by(label.unwrap_or(&self.label), &self.clock)
     }
 

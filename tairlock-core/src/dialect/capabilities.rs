@@ -227,7 +227,7 @@ impl Capabilities {
     }
 
     /// Sets whether releases and renewals are [coalesced](super::coalesce()). They never are behind a proxy.
-    pub fn set_coalescing(&self, coalesces: bool) {
+    pub(crate) fn set_coalescing(&self, coalesces: bool) {
         self.coalesces.store(coalesces, Ordering::Relaxed);
     }
 

@@ -55,7 +55,8 @@ pub struct ConnectionDetection<'a> {
 
 impl Detector {
     /// The largest number of connections that the detection can cost behind such a proxy.
-    pub const MAX_CLOSED: u8 = MAX_LISTED;
+    #[cfg(test)]
+    pub(crate) const MAX_CLOSED: u8 = MAX_LISTED;
 
     /// Creates the detector of a server that no connection was opened to yet.
     #[must_use]

@@ -45,7 +45,7 @@ impl Examination {
 
     /// Returns the examination of a proxy that closes the connection at `INFO`, with this `error`.
     #[must_use]
-    pub fn of_proxy(error: &BackendError) -> Self {
+    pub(crate) fn of_proxy(error: &BackendError) -> Self {
         let reason = format!(
             "the connection is closed at `INFO`, as by a proxy, so eviction and persistence are unknown: {error}"
         );
@@ -57,7 +57,7 @@ impl Examination {
     /// Returns the examination of an in-memory store. It gets no trial: it is the specification, and a test may count its
     /// operations.
     #[must_use]
-    pub fn of_memory(place: impl Into<String>) -> Self {
+    pub(crate) fn of_memory(place: impl Into<String>) -> Self {
         Self { report: Report::of_memory(place), served: Served::Unknown }
     }
 

@@ -53,7 +53,7 @@ pub struct Facts {
 impl Facts {
     /// Sets the confirmation that the client requires.
     #[must_use]
-    pub fn with_confirm(self, confirm: Option<Confirm>) -> Self {
+    pub(crate) fn with_confirm(self, confirm: Option<Confirm>) -> Self {
         Self { confirmation: confirm.map(|confirm| confirm.replica_count().into()), ..self }
     }
 }

@@ -86,7 +86,7 @@ impl<T: Clone> AttemptOutcome<T> {
     ///
     /// # Errors
     /// A listener that is notified when the outcome is there.
-    pub fn get_or_listen(&self) -> Result<Result<T, BackendError>, EventListener> {
+    pub(crate) fn get_or_listen(&self) -> Result<Result<T, BackendError>, EventListener> {
         if let Some(outcome) = self.get() {
             return Ok(outcome);
         }

@@ -101,7 +101,7 @@ impl ClientCore {
     }
 
     /// Registers work that `shutdown` and `close` wait for.
-    pub fn pending_work(&self) -> PendingWork {
+    pub(crate) fn pending_work(&self) -> PendingWork {
         self.workload.add_pending()
     }
 

@@ -93,7 +93,7 @@ impl LeaseWorker {
     ///
     /// # Errors
     /// [`BackendErrorKind::Config`] if the operating system provides no thread.
-    pub fn ensure_running(self: &Arc<Self>) -> Result<(), BackendError> {
+    pub(crate) fn ensure_running(self: &Arc<Self>) -> Result<(), BackendError> {
         if self.is_running() {
             return Ok(());
         }

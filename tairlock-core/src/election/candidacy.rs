@@ -45,7 +45,7 @@ impl Candidacy {
     ///
     /// # Errors
     /// The error that ends the campaign.
-    pub fn retry_at(&mut self, error: Error, now: Timestamp) -> Result<Timestamp, Error> {
+    pub(crate) fn retry_at(&mut self, error: Error, now: Timestamp) -> Result<Timestamp, Error> {
         if let Error::TimedOut { key, kind, never_expires, .. } = error {
             return Err(Error::TimedOut {
                 key,
@@ -68,7 +68,7 @@ impl Candidacy {
     }
 
     /// Returns the first error of an outage once, for the log.
-    pub const fn take_outage(&mut self) -> Option<Error> {
+    pub(crate) const fn take_outage(&mut self) -> Option<Error> {
         self.outage.take()
     }
 

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The longest payload in bytes: a label without its beginning.
-pub const MAX_PAYLOAD: usize = Label::MAX_LEN - PAYLOAD.len();
+pub(crate) const MAX_PAYLOAD: usize = Label::MAX_LEN - PAYLOAD.len();
 
 /// Returns the options of a campaign for the lock `key`: with a fence, and without an end of the wait.
 #[must_use]
@@ -85,7 +85,7 @@ impl LeaderState {
     ///
     /// Without a term, the leader may have changed between the two keys, or the holder is another program.
     #[must_use]
-    pub const fn is_certain(&self, reads: u32) -> bool {
+    pub(crate) const fn is_certain(&self, reads: u32) -> bool {
         self.term.is_some() || reads > MAX_MISMATCHES
     }
 }

@@ -49,7 +49,7 @@ pub fn claim_key(key: &Key) -> Key {
 
 /// Returns the key that is written so that replicas can confirm a read of the value `key`.
 #[must_use]
-pub fn barrier_key(key: &Key) -> Key {
+pub(crate) fn barrier_key(key: &Key) -> Key {
     companion_key(key, "barrier")
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn prepare_tags() {
 
 /// Returns the number whose decimal digits, as a hash tag, lead to the slot of `key`.
 #[must_use]
-pub fn slot_tag(key: &Key) -> u32 {
+pub(crate) fn slot_tag(key: &Key) -> u32 {
     tag_of_slot(slot(key.as_bytes()))
 }
 

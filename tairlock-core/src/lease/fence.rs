@@ -34,7 +34,7 @@ impl FenceRetention {
 
     /// Returns the time for which the fence of a grant with this TTL is stored.
     #[must_use]
-    pub fn record_ttl(self, ttl: Ttl) -> Duration {
+    pub(crate) fn record_ttl(self, ttl: Ttl) -> Duration {
         self.0 + ttl.as_duration()
     }
 

@@ -64,7 +64,7 @@ impl LeaseState {
 }
 
 /// Returns the outcome of releasing a shared lease, which changes nothing.
-pub const fn shared_outcome(state: LeaseState) -> ReleaseOutcome {
+pub(crate) const fn shared_outcome(state: LeaseState) -> ReleaseOutcome {
     match state {
         LeaseState::Held | LeaseState::Uncertain => ReleaseOutcome::StillHeld,
         LeaseState::Lost(LossReason::HeldByOther) => ReleaseOutcome::HeldByOther,

@@ -105,7 +105,12 @@ impl LockSet {
     /// Returns how long a blocking call that has failed waits for the release of its locks: for the rest of the `response` timeout
     /// that a call may add to its wait. A server that has used more than half of it is too slow for that.
     #[must_use]
-    pub fn rollback_time(&self, began: Timestamp, response: Duration, now: Timestamp) -> Duration {
+    pub(crate) fn rollback_time(
+        &self,
+        began: Timestamp,
+        response: Duration,
+        now: Timestamp,
+    ) -> Duration {
         let wait = self.0.iter().map(|lock| lock.wait).max().unwrap_or_default();
         let left = response.saturating_sub(now.since(began).saturating_sub(wait));
         if left >= response / 2 { left } else { Duration::ZERO }
@@ -113,7 +118,7 @@ impl LockSet {
 
     /// Maps the error of one lock to the error of the set: the wait counts from the beginning of the call.
     #[must_use]
-    pub fn map_error(&self, error: Error, began: Timestamp, now: Timestamp) -> Error {
+    pub(crate) fn map_error(&self, error: Error, began: Timestamp, now: Timestamp) -> Error {
         let waits = |key: &Key| self.0.iter().any(|lock| lock.key == *key && !lock.wait.is_zero());
         match error {
             Error::Busy { key, kind } if waits(&key) => {

@@ -78,6 +78,10 @@ pub fn verdict<T>(progress: Progress<T>, lock: LockStatus, reruns: bool) -> Verd
 /// neither clear the record of the second, nor pass its own result off as that one's. Each run's records are unique, so a write
 /// can be repeated. Records are compared, and not versions, which a server issues again after it has lost writes.
 #[must_use]
-pub fn may_replace<R: PartialEq>(stored: Option<&R>, old: Option<&R>, new: Option<&R>) -> bool {
+pub(crate) fn may_replace<R: PartialEq>(
+    stored: Option<&R>,
+    old: Option<&R>,
+    new: Option<&R>,
+) -> bool {
     stored.is_none() || stored == old || stored == new
 }

@@ -62,7 +62,7 @@ impl OnceRecord {
     /// A short `keep` does not shorten it. The record would expire during the body, or before the lock of a holder that crashed,
     /// and the next caller would repeat the work without a report.
     #[must_use]
-    pub fn begun_lifetime(keep: Duration) -> Duration {
+    pub(crate) fn begun_lifetime(keep: Duration) -> Duration {
         keep.max(DEFAULT_KEEP)
     }
 

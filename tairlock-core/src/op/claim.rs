@@ -13,7 +13,7 @@ pub struct Claim {
 
 impl Claim {
     /// The time by which every slice ends. A claim of a later one is refused.
-    pub const MAX_AHEAD: Duration = Duration::from_secs(1);
+    pub(crate) const MAX_AHEAD: Duration = Duration::from_secs(1);
 
     /// Returns the claim in whole milliseconds, as a server has them. A slice gets up to one more, because timers are late.
     #[must_use]

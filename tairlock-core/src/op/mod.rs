@@ -159,7 +159,7 @@ impl Op {
 
     /// Returns the timeout of the whole operation, if each reply may take `each`.
     #[must_use]
-    pub fn total_timeout(&self, each: Duration) -> Duration {
+    pub(crate) fn total_timeout(&self, each: Duration) -> Duration {
         match self {
             Self::Confirmed(confirmed) => confirmed.total_timeout(),
             _ => each,
@@ -282,7 +282,7 @@ pub struct ConfirmedOp {
 impl ConfirmedOp {
     /// Returns the time that all steps may take.
     #[must_use]
-    pub fn total_timeout(&self) -> Duration {
+    pub(crate) fn total_timeout(&self) -> Duration {
         self.each * 4 + self.confirm.effective_timeout() + WAIT_OVERRUN
     }
 }

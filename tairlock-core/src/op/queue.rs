@@ -117,7 +117,7 @@ impl WaiterId {
 
     /// Returns the ID as 40 hexadecimal digits in lower case.
     #[must_use]
-    pub fn to_hex(self) -> [u8; 40] {
+    pub(crate) fn to_hex(self) -> [u8; 40] {
         let digit = |at: usize| self.0[at / 2] >> (4 - at % 2 * 4) & 0xf;
         std::array::from_fn(|at| b"0123456789abcdef"[usize::from(digit(at))])
     }

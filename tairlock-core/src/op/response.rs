@@ -188,7 +188,7 @@ impl Response {
     ///
     /// # Errors
     /// [`BackendErrorKind::UnexpectedReply`] for every other response.
-    pub fn into_waiters(self) -> Result<u64, BackendError> {
+    pub(crate) fn into_waiters(self) -> Result<u64, BackendError> {
         match self {
             Self::Waiters(count) => Ok(count),
             other => {

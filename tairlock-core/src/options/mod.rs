@@ -85,7 +85,7 @@ pub enum CommandSet {
 ///
 /// # Errors
 /// [`ConfigError::ConfirmZeroReplicas`]. [`ConfigError::ConfirmOutOfRange`] if the timeout is too long for every TTL.
-pub fn validate_confirm(confirm: Option<Confirm>) -> Result<Option<Confirm>, ConfigError> {
+pub(crate) fn validate_confirm(confirm: Option<Confirm>) -> Result<Option<Confirm>, ConfigError> {
     let confirm = confirm.and_then(Confirm::enabled);
     confirm.map_or(Ok(()), |confirm| confirm.checked(Ttl::ceil(Ttl::MAX)))?;
     Ok(confirm)

@@ -103,7 +103,10 @@ pub(super) fn for_each_held(mut visit: impl FnMut(&Lease)) {
 /// [`Error::WouldDeadlock`] if the body holds the lock, and `request` is not reentrant or needs more permits than the body
 /// has. A reader cannot become a writer: two readers that wait for that would wait forever.
 /// [`ConfigError::WeakerLease`] if `request` asks for a fence or a confirmation that the lease lacks.
-pub fn find_reentrant(client: usize, request: &LockOptions) -> Result<Option<HeldLease>, Error> {
+pub(crate) fn find_reentrant(
+    client: usize,
+    request: &LockOptions,
+) -> Result<Option<HeldLease>, Error> {
     let Some(held) = find(client, &request.key) else { return Ok(None) };
     let permits = held.lease.permits();
     if permits.map(|permits| permits.kind) != request.permits.map(|permits| permits.kind) {

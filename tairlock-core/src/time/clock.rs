@@ -131,7 +131,7 @@ impl Clock {
     }
 
     /// Lets the background tasks run that were woken, if a test moves the clock. Call it without any lock.
-    pub fn run_background(&self) {
+    pub(crate) fn run_background(&self) {
         if let Some(clock) = self.of_test_kit() {
             clock.wait_for_background();
         }

@@ -67,7 +67,7 @@ impl Clock {
     }
 
     /// Lets the background tasks run that were woken, if a test moves the clock. Call it without any lock.
-    pub const fn run_background(&self) {}
+    pub(crate) const fn run_background(&self) {}
 
     /// Begins a call, which runs until it waits.
     #[must_use]

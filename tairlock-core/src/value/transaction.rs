@@ -58,7 +58,7 @@ impl Transaction {
 
     /// Returns the error of a cluster, if the keys are in different slots.
     #[must_use]
-    pub fn cross_slot_error(&self) -> Option<BackendError> {
+    pub(crate) fn cross_slot_error(&self) -> Option<BackendError> {
         let first = self.keys().next()?;
         let other = self.keys().find(|key| slot(key.as_bytes()) != slot(first.as_bytes()))?;
         let text = format!(

@@ -148,7 +148,7 @@ impl Acquire {
 
     /// Sets the time for which a fence, if one is requested, is stored after the lease.
     #[must_use]
-    pub fn with_fence_retention(mut self, retention: FenceRetention) -> Self {
+    pub(crate) fn with_fence_retention(mut self, retention: FenceRetention) -> Self {
         self.request.fenced = self.request.fenced.and(Some(retention));
         self
     }
@@ -161,19 +161,19 @@ impl Acquire {
 
     /// Returns the caller's place in its client's line, which the lease keeps until its release is answered.
     #[must_use]
-    pub fn take_ticket(&mut self) -> Ticket {
+    pub(crate) fn take_ticket(&mut self) -> Ticket {
         debug_assert!(matches!(self.state, State::Done(_)), "a waiter needs its place");
         self.ticket.take()
     }
 
     /// Returns whether the lock was busy, or another caller of the client was ahead.
     #[must_use]
-    pub const fn has_waited(&self) -> bool {
+    pub(crate) const fn has_waited(&self) -> bool {
         self.has_waited
     }
 
     /// Takes the error of an outage that a long wait has met, once for each outage. The driver logs it.
-    pub fn take_outage(&mut self) -> Option<BackendError> {
+    pub(crate) fn take_outage(&mut self) -> Option<BackendError> {
         self.outage.take_report()
     }
 

@@ -51,7 +51,7 @@ impl AcquireOutcome {
     ///
     /// # Errors
     /// [`Error::Busy`], [`Error::TimedOut`], [`Error::NotReplicated`], [`Error::Backend`], [`Error::Closed`].
-    pub fn into_grant(self, request: &LockOptions) -> Result<Grant, Error> {
+    pub(crate) fn into_grant(self, request: &LockOptions) -> Result<Grant, Error> {
         let LockOptions { ttl, renew, hold, confirm, .. } = *request;
         let key = request.key.clone();
         match self {

@@ -52,7 +52,7 @@ use crate::{
 };
 
 /// The time that a caller has to act once it is due. After that, its future counts as not polled.
-pub const GRACE: Duration = Duration::from_millis(250);
+pub(crate) const GRACE: Duration = Duration::from_millis(250);
 
 /// The callers of one client, by key.
 ///
@@ -93,7 +93,7 @@ impl Default for Keys {
 
 impl Keys {
     /// Records whether the deployment has queues.
-    pub fn set_support(&self, support: QueueSupport) {
+    pub(crate) fn set_support(&self, support: QueueSupport) {
         self.change(|table, _| table.subscriptions.set_support(support));
     }
 
@@ -103,7 +103,7 @@ impl Keys {
 
     /// Returns the event that wakes the driver of the lease manager.
     #[must_use]
-    pub const fn wake_worker(&self) -> &Arc<Event> {
+    pub(crate) const fn wake_worker(&self) -> &Arc<Event> {
         &self.wake_worker
     }
 
@@ -125,7 +125,7 @@ impl Keys {
     }
 
     /// Passes a hint to its waiter. A hint for an unknown waiter is ignored: the offer lapses.
-    pub fn on_hint(&self, QueueMessage { key, waiter }: &QueueMessage) {
+    pub(crate) fn on_hint(&self, QueueMessage { key, waiter }: &QueueMessage) {
         self.change(|table, wakeups| {
             if let Some(queue) = table.queues.get(key) {
                 queue.hint(*waiter, wakeups);
@@ -134,7 +134,7 @@ impl Keys {
     }
 
     /// Tells the callers and observers that watch `key` that it may have changed.
-    pub fn on_changed(&self, key: &Key) {
+    pub(crate) fn on_changed(&self, key: &Key) {
         self.change(|table, wakeups| {
             table.observers.on_changed(key, wakeups);
             if let Some(queue) = table.queues.get_mut(key) {
@@ -144,7 +144,7 @@ impl Keys {
     }
 
     /// Tells all callers that ask the server, and all observers, that any key may have changed.
-    pub fn on_all_changed(&self) {
+    pub(crate) fn on_all_changed(&self) {
         self.change(|table, wakeups| {
             table.observers.on_all_changed(wakeups);
             table.queues.values().for_each(|queue| queue.on_listener_changed(wakeups));

@@ -94,7 +94,8 @@ impl Topology {
 
     /// Returns whether the slot map may be wrong.
     #[must_use]
-    pub const fn is_stale(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) const fn is_stale(&self) -> bool {
         self.stale
     }
 

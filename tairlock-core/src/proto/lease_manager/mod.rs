@@ -140,13 +140,13 @@ impl<R: Clone> LeaseManager<R> {
 
     /// Sets the time for which the fences of the leases are stored after them.
     #[must_use]
-    pub fn with_fence_retention(self, fence_retention: FenceRetention) -> Self {
+    pub(crate) fn with_fence_retention(self, fence_retention: FenceRetention) -> Self {
         Self { fence_retention, ..self }
     }
 
     /// Sets the map from keys to the nodes of a cluster. `lookup` must not block.
     #[must_use]
-    pub fn with_nodes(
+    pub(crate) fn with_nodes(
         self,
         lookup: impl Fn(&Key) -> Option<Address> + Send + Sync + 'static,
     ) -> Self {
@@ -155,14 +155,14 @@ impl<R: Clone> LeaseManager<R> {
 
     /// Sets the client's callers, which know whether the deployment has queues.
     #[must_use]
-    pub fn with_keys(self, keys: Arc<Keys>) -> Self {
+    pub(crate) fn with_keys(self, keys: Arc<Keys>) -> Self {
         Self { has_queues: keys.support() == QueueSupport::Full, keys, ..self }
     }
 
     /// Sets the timers for tasks that wait for the loss of a lease. Without them, a task learns of the end of its lease
     /// when the machine is polled.
     #[must_use]
-    pub fn with_timers(self, timers: Timers) -> Self {
+    pub(crate) fn with_timers(self, timers: Timers) -> Self {
         Self { timers_of_tasks: timers, ..self }
     }
 
@@ -232,7 +232,7 @@ impl<R: Clone> LeaseManager<R> {
 
     /// Applies `min_hold` from `now` on to a lease that was registered without it, and returns its new handle.
     #[must_use]
-    pub fn set_min_hold(
+    pub(crate) fn set_min_hold(
         &mut self,
         handle: LeaseHandle,
         min: Duration,
@@ -263,7 +263,7 @@ impl<R: Clone> LeaseManager<R> {
     }
 
     /// Tells all leaders to stop. Their keys are renewed until their guards end.
-    pub fn revoke_terms(&mut self) {
+    pub(crate) fn revoke_terms(&mut self) {
         for id in self.lease_ids() {
             self.leases[&id].lease.revoke_term(&mut self.notices);
         }
@@ -278,7 +278,7 @@ impl<R: Clone> LeaseManager<R> {
 
     /// Returns whether the machine has something to do before the driver's wake-up: then the driver must be woken.
     #[must_use]
-    pub fn needs_wakeup(&self) -> bool {
+    pub(crate) fn needs_wakeup(&self) -> bool {
         self.has_progress
             || self.timers.first().is_some_and(|&(at, _)| at < self.next_wakeup)
             || self.releases.next_timer() < self.next_wakeup
@@ -302,7 +302,7 @@ impl<R: Clone> LeaseManager<R> {
 
     /// Returns whether [`LeaseManager::close`] was called.
     #[must_use]
-    pub const fn is_closing(&self) -> bool {
+    pub(crate) const fn is_closing(&self) -> bool {
         self.closing
     }
 

@@ -105,7 +105,7 @@ impl<R: Clone> LeaseManager<R> {
 
     /// Records that this client force-released the key of `token`: the holder's lease is lost at once. Returns whether
     /// the token was this client's.
-    pub fn on_force_released(&mut self, token: &Token) -> bool {
+    pub(crate) fn on_force_released(&mut self, token: &Token) -> bool {
         let known = self.owns(token);
         let kept = self.leases.iter().find(|(_, managed)| managed.lease.token() == token);
         if let Some(managed) = kept.map(|(id, _)| *id).and_then(|id| self.remove(id)) {
@@ -128,7 +128,7 @@ impl<R: Clone> LeaseManager<R> {
     }
 
     /// Releases the token of an acquire that was cancelled or failed, if the token may remain on the server.
-    pub fn release_orphan(&mut self, orphan: OrphanedToken<R>, now: Timestamp) {
+    pub(crate) fn release_orphan(&mut self, orphan: OrphanedToken<R>, now: Timestamp) {
         // The token may wait in the server's queue.
         let plan = ReleasePlan { was_queued: self.has_queues, ..ReleasePlan::default() };
         self.releases.add(PendingRelease::of_orphan(orphan, plan).marked_in(&self.keys), now);

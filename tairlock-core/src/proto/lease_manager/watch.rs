@@ -204,7 +204,7 @@ impl<R: Clone> LeaseManager<R> {
     /// Sets the keys whose changes the client's listener reports; `None` if there is no listener. Held leases are then
     /// watched.
     #[must_use]
-    pub fn with_watches(self, keys: Option<Arc<WatchedKeys>>) -> Self {
+    pub(crate) fn with_watches(self, keys: Option<Arc<WatchedKeys>>) -> Self {
         Self { watches: keys.map(Watches::new), ..self }
     }
 

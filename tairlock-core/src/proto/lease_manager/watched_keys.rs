@@ -34,7 +34,7 @@ impl WatchedKeys {
     }
 
     /// Records that `key` may have changed. Only watched keys count.
-    pub fn on_changed(&self, key: &Key) {
+    pub(crate) fn on_changed(&self, key: &Key) {
         let mut keys = lock_ignoring_poison(&self.keys);
         let is_new = keys.leases.get(key).copied().is_some_and(|lease| keys.changed.insert(lease));
         drop(keys);
@@ -44,7 +44,7 @@ impl WatchedKeys {
     }
 
     /// Records that any key may have changed.
-    pub fn on_all_changed(&self) {
+    pub(crate) fn on_all_changed(&self) {
         let mut keys = lock_ignoring_poison(&self.keys);
         let Keys { leases, changed } = &mut *keys;
         changed.extend(leases.values());

@@ -189,7 +189,7 @@ impl QuorumRequest {
 
     /// Creates the request of `op` to the members `asked`. Only releases that a quorum has acknowledged may go to fewer than all.
     #[must_use]
-    pub fn to_members(
+    pub(crate) fn to_members(
         op: &Op,
         quorum: Quorum,
         asked: MemberSet,
@@ -240,7 +240,7 @@ impl QuorumRequest {
 
     /// Returns the unacknowledged releases, for the caller's next request.
     #[must_use]
-    pub fn unacked(&self) -> UnackedReleases {
+    pub(crate) fn unacked(&self) -> UnackedReleases {
         self.unacked.clone()
     }
 

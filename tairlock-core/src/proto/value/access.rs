@@ -119,7 +119,7 @@ impl<A: Accessible> ValueAccess<A> {
 
     /// Sets the version with which a new value of the key begins.
     #[must_use]
-    pub const fn beginning_at(mut self, first: InitialVersion) -> Self {
+    pub(crate) const fn beginning_at(mut self, first: InitialVersion) -> Self {
         self.has_fixed_versions = matches!(first, InitialVersion::Fixed(_));
         self
     }
