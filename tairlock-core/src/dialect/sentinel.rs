@@ -74,7 +74,8 @@ pub fn parse_testimony(replies: &[Reply]) -> Option<Testimony> {
         }
     }
     let view = PrimaryView { address, epoch: Some(config_epoch(state)?) };
-    Some(Testimony { view, doubted, silence, candidates })
+    let sentinels = field(state, "num-other-sentinels")?.parse::<usize>().ok()?.saturating_add(1);
+    Some(Testimony { view, doubted, silence, candidates, sentinels })
 }
 
 /// Returns the time for which `replica` has certainly been without a link to its primary.
@@ -87,24 +88,16 @@ fn detached_time(replica: &Reply) -> Option<Duration> {
 }
 
 /// Parses a sentinel's replies to [`query_deployment`]. Returns the `replica-priority` of each replica that the sentinel reaches.
-///
-/// # Errors
-/// The sentinel's, if it rejects a command.
-pub fn parse_priorities(replies: &[Reply]) -> Result<Vec<(Address, u64)>, BackendError> {
+#[must_use]
+pub fn parse_priorities(replies: &[Reply]) -> Vec<(Address, u64)> {
     let priority = |replica| {
         // Until a replica has replied, the sentinel reports the default for it.
         has_flag(replica, &UNREACHED).filter(|is_unreached| !is_unreached)?;
         let priority = field(replica, "slave-priority").or(field(replica, "replica-priority"))?;
         Some((address_in(replica)?, priority.parse().ok()?))
     };
-    match replies {
-        [Reply::Error(error), ..] | [_, Reply::Error(error), ..] => Err(error.clone()),
-        [Reply::Array(replicas), ..] => Ok(replicas.iter().filter_map(priority).collect()),
-        _ => {
-            let text = "a sentinel gave no list of replicas that can be read";
-            Err(BackendError::new(BackendErrorKind::UnexpectedReply, text))
-        }
-    }
+    let [Reply::Array(replicas), ..] = replies else { return Vec::new() };
+    replicas.iter().filter_map(priority).collect()
 }
 
 fn has_flag(state: &Reply, wanted: &[&str]) -> Option<bool> {
@@ -255,7 +248,9 @@ mod tests {
     fn testimony(flags: &str, replicas: &[&str]) -> Testimony {
         let promoted = "ip new port 2 flags slave role-reported master last-ok-ping-reply 40";
         let replicas = replicas.iter().chain([&promoted]).map(|it| words(it)).collect();
-        let old = format!("ip old port 1 flags {flags} config-epoch 7 last-ok-ping-reply 9000");
+        let old = format!(
+            "ip old port 1 flags {flags} config-epoch 7 last-ok-ping-reply 9000 num-other-sentinels 2"
+        );
         parse_testimony(&[Reply::Array(replicas), words(&old), words("new 2")]).unwrap()
     }
 

@@ -1,7 +1,7 @@
 //! [`Diagnosis`]: all that the replies of one server show, and the client's options that bear on it.
 
 use super::Facts;
-use crate::{BackendError, Confirm};
+use crate::{BackendError, Confirm, proto::Veto};
 
 /// All that the replies of one server show. Programs construct [`Facts`] field by field, so new facts are added here.
 #[derive(Clone, Debug, Default)]
@@ -24,8 +24,17 @@ pub struct Diagnosis {
     pub(crate) primaries_of_name: Vec<String>,
     /// Whether the client has [`Confirm::connected_of`].
     pub(crate) accepts_connected: bool,
-    /// The address and the `replica-priority` of each replica, as a sentinel lists them; `None` without sentinels.
-    pub(crate) priorities: Option<Result<Vec<(String, u64)>, BackendError>>,
+    /// `None` without sentinels.
+    pub(crate) sentinels: Option<SentinelSurvey>,
+}
+
+/// What the sentinels say.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SentinelSurvey {
+    /// The address and the `replica-priority` of each replica, as the first sentinel lists them that answers.
+    pub(crate) priorities: Vec<(String, u64)>,
+    /// The address of each sentinel whose answer would refuse a write, and the reason.
+    pub(crate) vetoes: Vec<(String, Veto)>,
 }
 
 /// The keys that a server serves itself.

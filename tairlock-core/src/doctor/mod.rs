@@ -16,6 +16,8 @@ mod replication;
 mod tests;
 mod trial;
 
+#[cfg(feature = "redis")]
+pub(crate) use diagnosis::SentinelSurvey;
 use std::fmt;
 
 pub use diagnosis::Diagnosis;

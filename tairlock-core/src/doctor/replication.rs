@@ -1,6 +1,7 @@
 //! The findings on replication: the locks that a failover loses.
 
-use super::{Diagnosis, Finding, NOT_EXAMINED, Role};
+use super::{Diagnosis, Finding, Role, diagnosis::SentinelSurvey};
+use crate::proto::Veto;
 
 const SUBJECT: &str = "replication";
 
@@ -64,28 +65,40 @@ pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
 
 /// Reports what makes the sentinels promote a replica that lacks confirmed writes. They compare priorities first, and offsets then.
 fn promotion(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
-    match &diagnosis.priorities {
-        Some(Ok(replicas)) if replicas.iter().any(|(_, priority)| *priority != replicas[0].1) => {
-            let each = replicas.iter().map(|(place, priority)| format!("{place} has {priority}"));
-            let reason = format!(
-                "the replicas differ in `replica-priority` ({}): the sentinels may promote one that lacks the last writes, \
-                 although another one has them",
-                each.collect::<Vec<_>>().join(", ")
-            );
-            let finding =
-                if diagnosis.accepts_connected { Finding::critical } else { Finding::notice };
-            findings.push(finding(SUBJECT, reason, "give all servers the same `replica-priority`"));
-        }
-        Some(Err(error)) if diagnosis.accepts_connected => {
-            let reason = format!(
-                "no sentinel tells the state of the primary and the priorities of its replicas: {error}"
-            );
-            let remedy = "grant the sentinels' user `+sentinel|master` and `+sentinel|replicas`, without which all replicas \
-                          must confirm";
-            findings.push(Finding::warning(NOT_EXAMINED, reason, remedy));
-        }
-        _ => {}
+    let Some(SentinelSurvey { priorities, vetoes }) = &diagnosis.sentinels else { return };
+    if priorities.iter().any(|(_, priority)| *priority != priorities[0].1) {
+        let each = priorities.iter().map(|(place, priority)| format!("{place} has {priority}"));
+        let reason = format!(
+            "the replicas differ in `replica-priority` ({}): the sentinels may promote one that lacks the last writes, \
+             although another one has them",
+            each.collect::<Vec<_>>().join(", ")
+        );
+        let finding = if diagnosis.accepts_connected { Finding::critical } else { Finding::notice };
+        findings.push(finding(SUBJECT, reason, "give all servers the same `replica-priority`"));
     }
+    if diagnosis.accepts_connected {
+        findings.extend(vetoes.iter().map(|(sentinel, veto)| vetoed(sentinel, *veto)));
+    }
+}
+
+fn vetoed(sentinel: &str, veto: Veto) -> Finding {
+    let (cause, remedy) = match veto {
+        Veto::Unusable => (
+            "does not tell the state of the primary and its replicas".to_owned(),
+            "check its password, and grant its user `+sentinel|master` and `+sentinel|replicas`",
+        ),
+        Veto::Unasked(known) => (
+            format!("knows {known} sentinels, and the client names fewer"),
+            "name each sentinel by its own address, and remove retired ones with `SENTINEL RESET`",
+        ),
+        Veto::Doubt => (
+            "takes the primary for dead, or is replacing it".to_owned(),
+            "repair its connection to the primary, or wait for the end of the failover",
+        ),
+    };
+    let reason =
+        format!("the sentinel {sentinel} {cause}: nothing is confirmed while a replica is missing");
+    Finding::warning(SUBJECT, reason, remedy)
 }
 
 fn confirmed(diagnosis: &Diagnosis, online: u64, findings: &mut Vec<Finding>) {
@@ -93,7 +106,7 @@ fn confirmed(diagnosis: &Diagnosis, online: u64, findings: &mut Vec<Finding>) {
         failover), or let your database reject writes with an older fence";
     const CONFIRM_CONNECTED: &str = "set `confirm` to `Confirm::connected_of` with the number of all replicas \
         (`TAIRLOCK_CONFIRM=connected-of:N`), or let your database reject writes with an older fence";
-    let (facts, has_sentinels) = (&diagnosis.facts, diagnosis.priorities.is_some());
+    let (facts, has_sentinels) = (&diagnosis.facts, diagnosis.sentinels.is_some());
     let remedy = if has_sentinels { CONFIRM_CONNECTED } else { CONFIRM_ALL };
     let replicas = facts.replicas.len() as u64;
     match facts.confirmation {

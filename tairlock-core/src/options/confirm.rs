@@ -88,7 +88,8 @@ impl Confirm {
     /// Defaults to 1 s, or to a third of the TTL if that is less. Any other value is rejected with
     /// [`ConfigError::ConfirmOutOfRange`] before a command is sent.
     ///
-    /// The time is part of the lease. Servers may exceed it by up to 100 ms.
+    /// The time is part of the lease. Servers may exceed it by up to 100 ms. With [`connected_of`](Self::connected_of), the
+    /// question to the sentinels may add the client's response timeout.
     pub const fn timeout(self, limit: Duration) -> Self {
         Self { timeout: Some(limit), ..self }
     }

@@ -71,7 +71,7 @@ pub use value::{
         commit::{Commit, CommitProgress},
     },
 };
-pub use vouching::{Lacking, PartlyConfirmed, Testimony, Verdict, Vouching};
+pub use vouching::{Lacking, PartlyConfirmed, SentinelAnswer, Testimony, Verdict, Veto, Vouching};
 
 use crate::{
     BackendError,

@@ -39,6 +39,46 @@ pub struct Testimony {
     pub silence: Duration,
     /// The replicas that it reaches, and so could promote, each with the time for which it has certainly been without its link.
     pub candidates: Vec<(Address, Duration)>,
+    /// The number of sentinels that it knows, itself included.
+    pub sentinels: usize,
+}
+
+/// The result of a question to one sentinel.
+#[derive(Clone, Debug)]
+pub enum SentinelAnswer {
+    /// The sentinel could not be reached.
+    Silent,
+    /// It is running, but rejects the login or a command, or its replies cannot be read.
+    Unusable,
+    /// Its testimony, with the time of the question.
+    Heard(Timestamp, Testimony),
+}
+
+impl SentinelAnswer {
+    /// Returns why this answer alone keeps `primary` from being vouched for, by a client that asks `asked` sentinels.
+    ///
+    /// A sentinel that the client cannot ask may lead a planned failover. The others know nothing of it for a second, and would vouch
+    /// for writes that the promoted replica lacks.
+    #[must_use]
+    pub fn veto(&self, primary: &Address, asked: usize) -> Option<Veto> {
+        match self {
+            Self::Unusable => Some(Veto::Unusable),
+            Self::Heard(_, it) if it.sentinels > asked => Some(Veto::Unasked(it.sentinels)),
+            Self::Heard(_, it) if it.doubted.as_ref() == Some(primary) => Some(Veto::Doubt),
+            Self::Heard(..) | Self::Silent => None,
+        }
+    }
+}
+
+/// The reason why one sentinel's answer refuses a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Veto {
+    /// [`SentinelAnswer::Unusable`].
+    Unusable,
+    /// It knows this number of sentinels, and the client asks fewer.
+    Unasked(usize),
+    /// It takes the primary for dead, or is replacing it.
+    Doubt,
 }
 
 impl Testimony {
@@ -88,15 +128,15 @@ pub enum Verdict {
 pub struct Vouching {
     /// The number of the latest request. A question serves all requests up to the one at which it was sent.
     requested: u64,
-    /// For each sentinel, the last request that it has served, and its answer if it gave one, with the time of the question.
-    answers: Vec<(u64, Option<(Timestamp, Testimony)>)>,
+    /// For each sentinel, the last request that it has served, and its answer.
+    answers: Vec<(u64, SentinelAnswer)>,
 }
 
 impl Vouching {
     /// Creates the state of `count` sentinels.
     #[must_use]
     pub fn new(count: usize) -> Self {
-        Self { requested: 0, answers: vec![(0, None); count] }
+        Self { requested: 0, answers: vec![(0, SentinelAnswer::Silent); count] }
     }
 
     /// Requests new answers, and returns the number of the request.
@@ -112,12 +152,7 @@ impl Vouching {
     }
 
     /// Takes the answer to a question that was sent after [`Vouching::due`] had returned `request`.
-    pub fn on_answer(
-        &mut self,
-        index: usize,
-        request: u64,
-        answer: Option<(Timestamp, Testimony)>,
-    ) {
+    pub fn on_answer(&mut self, index: usize, request: u64, answer: SentinelAnswer) {
         self.answers[index] = (request, answer);
     }
 
@@ -132,10 +167,13 @@ impl Vouching {
         is_down: impl Fn(usize) -> bool,
     ) -> Verdict {
         let fresh = self.answers.iter().filter(|(served, _)| *served >= request);
-        let heard = fresh.filter_map(|(_, answer)| answer.as_ref());
-        if heard.clone().any(|(_, it)| it.doubted.as_ref() == Some(&write.primary)) {
+        if fresh.clone().any(|(_, it)| it.veto(&write.primary, self.answers.len()).is_some()) {
             return Verdict::Refused;
         }
+        let heard = fresh.filter_map(|(_, answer)| match answer {
+            SentinelAnswer::Heard(at, testimony) => Some((*at, testimony)),
+            _ => None,
+        });
         let is_majority = |count: usize| count * 2 > self.answers.len();
         let has_majority = is_majority(heard.clone().count());
         let is_awaited =
@@ -157,7 +195,7 @@ impl Vouching {
 
 #[cfg(test)]
 mod tests {
-    use super::{Verdict::*, *};
+    use super::{SentinelAnswer::*, Verdict::*, *};
 
     fn server(port: u16) -> Address {
         Address::new("h", port)
@@ -172,14 +210,14 @@ mod tests {
         PartlyConfirmed { primary: server(1), replicas: vec![server(8)], at: Timestamp::default() }
     }
 
-    fn names(port: u16, epoch: u64, doubted: Option<u16>) -> Option<(Timestamp, Testimony)> {
+    fn names(port: u16, epoch: u64, doubted: Option<u16>) -> SentinelAnswer {
         let view = PrimaryView { address: server(port), epoch: Some(epoch) };
         let (doubted, candidates) = (doubted.map(server), vec![(server(8), ms(0))]);
-        Some((write().at, Testimony { view, doubted, silence: ms(500), candidates }))
+        Heard(write().at, Testimony { view, doubted, silence: ms(500), candidates, sentinels: 1 })
     }
 
     /// Returns the verdict after the first sentinels of three have answered.
-    fn verdict(answers: &[Option<(Timestamp, Testimony)>], is_last_down: bool) -> Verdict {
+    fn verdict(answers: &[SentinelAnswer], is_last_down: bool) -> Verdict {
         let mut vouching = Vouching::new(3);
         let request = vouching.request();
         for (index, answer) in answers.iter().enumerate() {
@@ -191,9 +229,9 @@ mod tests {
     #[test]
     fn missing_replica_that_sentinels_reach_needs_a_later_reply_of_the_primary() {
         let reaches = |asked_after, detached| {
-            let (at, mut testimony) = names(1, 4, None)?;
+            let Heard(at, mut testimony) = names(1, 4, None) else { unreachable!() };
             testimony.candidates.push((server(9), ms(detached)));
-            Some((at + ms(asked_after), testimony))
+            Heard(at + ms(asked_after), testimony)
         };
         for (asked_after, detached, expected) in
             [(0, 0, TooEarly), (500, 500, TooEarly), (501, 0, Vouched), (0, 501, Vouched)]
@@ -228,12 +266,23 @@ mod tests {
     }
 
     #[test]
+    fn sentinel_that_cannot_be_asked_has_a_veto() {
+        let knows = |sentinels| {
+            let Heard(at, testimony) = names(1, 4, None) else { unreachable!() };
+            Heard(at, Testimony { sentinels, ..testimony })
+        };
+        assert_eq!(verdict(&[knows(3), knows(3), knows(3)], false), Vouched);
+        assert_eq!(verdict(&[knows(3), knows(3), knows(4)], false), Refused);
+        assert_eq!(verdict(&[knows(3), knows(3), Unusable], true), Refused);
+    }
+
+    #[test]
     fn majority_must_answer() {
         let agrees = || names(1, 4, None);
-        assert_eq!(verdict(&[agrees(), agrees(), None], false), Vouched);
+        assert_eq!(verdict(&[agrees(), agrees(), Silent], false), Vouched);
         assert_eq!(verdict(&[agrees(), agrees()], true), Vouched);
-        assert_eq!(verdict(&[agrees(), None], true), Pending);
-        assert_eq!(verdict(&[agrees(), None, None], false), Refused);
+        assert_eq!(verdict(&[agrees(), Silent], true), Pending);
+        assert_eq!(verdict(&[agrees(), Silent, Silent], false), Refused);
     }
 
     #[test]

@@ -172,3 +172,24 @@ fn doctor_reports_unequal_priorities_and_a_missing_replica() {
     kill_replica(&mut deployment);
     assert_eq!(severity("1 of 2 replicas are connected"), Some(Severity::Warning));
 }
+
+/// Such a sentinel could lead a planned failover, of which the others know nothing at first.
+#[test]
+fn sentinel_that_cannot_be_asked_makes_all_replicas_necessary() {
+    let mut deployment = deployment();
+    let (all, one) = (deployment.urls(), deployment.urls()[..1].to_vec());
+    kill_replica(&mut deployment);
+    let assert_vetoed = |urls: Vec<String>, cause: &str| {
+        let client = tairlock_sync::Client::builder().sentinel("main", urls);
+        let client = client.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
+        let client = client.confirm(CONFIRM).build().expect("a client");
+        let error = client.lock(cause).try_acquire().map(drop).expect_err("no confirmation");
+        assert!(matches!(error, Error::NotReplicated { required: 2, .. }), "{error}");
+        let findings = client.doctor().expect("a report").findings;
+        assert!(findings.iter().any(|it| it.reason.contains(cause)), "{findings:?}");
+    };
+    assert_vetoed(one, "knows 3 sentinels");
+    let deny = ["SETUSER", "default", "-sentinel|replicas"];
+    cmd("ACL").arg(&deny).exec(&mut deployment.sentinels()[2].cli()).expect("ACL");
+    assert_vetoed(all, "does not tell the state");
+}

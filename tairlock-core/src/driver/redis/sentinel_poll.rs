@@ -9,15 +9,17 @@ use std::{
 use event_listener::{Event, Listener as _};
 use redis::Client;
 
-use super::{login::Access, sentinel_link::SentinelLink};
+use super::{convert::address, login::Access, sentinel_link::SentinelLink};
 use crate::{
-    BackendError, BackendErrorKind, dialect,
+    BackendError,
+    dialect::{self, Reply},
+    doctor::SentinelSurvey,
     driver::{
         attempt::SharedAttempt,
         io::{Io, finished, timeout},
         lock,
     },
-    proto::{Address, PartlyConfirmed, SENTINEL_INTERVAL, Verdict, Vouching},
+    proto::{PartlyConfirmed, SENTINEL_INTERVAL, SentinelAnswer, Verdict, Veto, Vouching},
     time::Timestamp,
 };
 
@@ -91,16 +93,30 @@ impl SentinelPoll {
         request
     }
 
-    /// Returns the replicas with their priorities, as the first sentinel lists them that answers.
-    pub(super) async fn priorities(&self) -> Result<Vec<(Address, u64)>, BackendError> {
+    /// Asks every sentinel once, for the doctor.
+    pub(super) async fn survey(&self) -> Result<SentinelSurvey, BackendError> {
         let (outcome, lead) = Arc::<SharedAttempt<_>>::default().join();
         let (links, batch) = (self.links(), dialect::query_deployment(&self.name));
+        let places: Vec<_> =
+            self.sentinels.iter().map(|it| address(it.get_connection_info())).collect();
+        let (now, asked) = (self.io.now(), links.len());
         let ask = move || {
-            let mut found = Err(BackendError::new(BackendErrorKind::Config, "no sentinel was set"));
-            for mut link in links {
-                found = found.or_else(|_| dialect::parse_priorities(&link.ask(&batch)?));
+            let mut survey = SentinelSurvey::default();
+            for (mut link, place) in links.into_iter().zip(places) {
+                let replies = link.ask(&batch);
+                if survey.priorities.is_empty() {
+                    let listed = replies.iter().flat_map(|it| dialect::parse_priorities(it));
+                    survey.priorities.extend(listed.map(|(it, rank)| (it.to_string(), rank)));
+                }
+                let answer = answer(now, &replies);
+                let veto = match &answer {
+                    SentinelAnswer::Heard(_, it) => answer.veto(&it.view.address, asked),
+                    SentinelAnswer::Unusable => Some(Veto::Unusable),
+                    SentinelAnswer::Silent => None,
+                };
+                survey.vetoes.extend(veto.map(|veto| (place, veto)));
             }
-            lead.into_iter().for_each(|lead| lead.finish(found.clone()));
+            lead.into_iter().for_each(|lead| lead.finish(Ok(survey.clone())));
         };
         // Without a thread, the drop of the lead ends the attempt.
         drop(spawn(ask));
@@ -137,8 +153,7 @@ fn serve(shared: &Weak<Shared>, io: &dyn Io, index: usize, mut link: SentinelLin
         let requested = shared.requested.listen();
         let due = lock(&shared.vouching).due(index);
         if let Some(request) = due {
-            let (asked_at, replies) = (io.now(), link.ask(&question).unwrap_or_default());
-            let answer = dialect::parse_testimony(&replies).map(|it| (asked_at, it));
+            let answer = answer(io.now(), &link.ask(&question));
             lock(&shared.vouching).on_answer(index, request, answer);
             shared.answered.notify(usize::MAX);
         } else {
@@ -148,6 +163,15 @@ fn serve(shared: &Weak<Shared>, io: &dyn Io, index: usize, mut link: SentinelLin
             }
         }
     }
+}
+
+fn answer(asked_at: Timestamp, replies: &Result<Vec<Reply>, BackendError>) -> SentinelAnswer {
+    let testimony = match replies {
+        Err(error) if error.is_connection_error() => return SentinelAnswer::Silent,
+        Err(_) => None,
+        Ok(replies) => dialect::parse_testimony(replies),
+    };
+    testimony.map_or(SentinelAnswer::Unusable, |it| SentinelAnswer::Heard(asked_at, it))
 }
 
 #[expect(clippy::disallowed_methods, reason = "redis-rs reads a blocking connection on a thread")]

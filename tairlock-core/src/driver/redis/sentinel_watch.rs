@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     BackendError, BackendErrorKind, dialect,
+    doctor::SentinelSurvey,
     driver::io::{Io, timeout},
     proto::{
         Address, Failovers, PartlyConfirmed, PrimaryLookup, PrimaryView, SENTINEL_INTERVAL,
@@ -119,9 +120,9 @@ impl SentinelWatch {
         self.1.vouches_for(write, is_down, deadline).await
     }
 
-    /// As [`SentinelPoll::priorities`].
-    pub(super) async fn priorities(&self) -> Result<Vec<(Address, u64)>, BackendError> {
-        self.1.priorities().await
+    /// As [`SentinelPoll::survey`].
+    pub(super) async fn survey(&self) -> Result<SentinelSurvey, BackendError> {
+        self.1.survey().await
     }
 
     /// As [`SentinelViews::tie`].

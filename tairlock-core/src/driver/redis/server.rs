@@ -22,7 +22,7 @@ use crate::{
         io::{BoxFuture, Executor, timeout},
     },
     op::PubSubChannel,
-    proto::{Address, OnInvalidation, callers::QueueSupport},
+    proto::{OnInvalidation, callers::QueueSupport},
     time,
 };
 
@@ -240,9 +240,7 @@ impl Backend for Server {
                 found.primaries_of_name = self.primaries_of_name().await;
             }
             if let Source::Sentinels(watch, _) = &self.endpoint.source {
-                let named = |(address, priority): (Address, _)| (address.to_string(), priority);
-                let listed = watch.priorities().await;
-                found.priorities = Some(listed.map(|it| it.into_iter().map(named).collect()));
+                found.sentinels = Some(watch.survey().await?);
             }
             Ok(Examination::of_server(self.address(), found, confirm))
         })
