@@ -152,10 +152,12 @@ async fn acquire_next(
 /// Returns whether the first attempt of `next` may share a request with that of `first`.
 ///
 /// Nodes execute their parts of a request in any order. Two callers without a wait could each get one key, find the other busy,
-/// and both give up. So they ask one node after the other. Until the client has connected, it does not know the nodes.
+/// and both give up. So they ask one node after the other. Until the client of a cluster has connected, it does not know the
+/// nodes. One server always gets one request: another caller's request could otherwise take the later keys between two of them.
 fn may_accompany(first: &AcquireCall<'_>, next: &LockOptions) -> bool {
     let backend = &first.client.backend;
     !next.wait.is_zero()
+        || !backend.is_cluster()
         || (backend.open_connection(ConnectionRole::Commands).is_some()
             && backend.node_of(&first.key) == backend.node_of(&next.key))
 }

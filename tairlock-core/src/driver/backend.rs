@@ -99,6 +99,11 @@ pub trait Backend: Debug + Send + Sync {
         QueueSupport::None
     }
 
+    /// Returns whether the deployment is known to be a cluster.
+    fn is_cluster(&self) -> bool {
+        false
+    }
+
     /// Returns the node that serves `key`, as far as it is known, without blocking; `None` if there is one server only.
     fn node_of(&self, _key: &Key) -> Option<Address> {
         None

@@ -39,7 +39,8 @@ impl Together {
         }
         let Some((id, op, timeout)) = acquire.first_attempt(now) else { return false };
         self.timeout = if self.ids.is_empty() { timeout } else { timeout.min(self.timeout) };
-        self.is_contended = acquire.is_contended;
+        // Without a wait, a request that is split lets another caller take the later keys, and then both give up.
+        self.is_contended = acquire.is_contended && now < acquire.limits.deadline();
         self.ids.push(id);
         self.ops.push(op);
         true

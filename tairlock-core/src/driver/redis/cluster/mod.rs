@@ -278,6 +278,10 @@ impl Backend for ClusterBackend {
         QueueSupport::Full
     }
 
+    fn is_cluster(&self) -> bool {
+        true
+    }
+
     fn node_of(&self, key: &Key) -> Option<Address> {
         self.0.primary_of(key)
     }

@@ -70,6 +70,10 @@ impl Backend for ServerOrCluster {
         self.current().queue_support()
     }
 
+    fn is_cluster(&self) -> bool {
+        self.current().is_cluster()
+    }
+
     fn node_of(&self, key: &Key) -> Option<Address> {
         self.current().node_of(key)
     }
