@@ -115,7 +115,7 @@ impl HostName {
         let found = look_up(&self.address);
         self.is_looking_up.store(false, Ordering::Relaxed);
         let found = found.map_err(failed)?;
-        let candidates = lock(&self.state).addresses.candidates(&found);
+        let candidates = lock(&self.state).addresses.candidates(&found, crate::time::now());
         let address = match candidates[..] {
             [only] => only,
             _ => first_to_accept(candidates, limit).map_err(failed)?,
