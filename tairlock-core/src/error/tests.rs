@@ -93,3 +93,12 @@ fn unknown_outcome_recommends_nothing_that_removes_a_success() {
     let named = ["`resolve_run`", "`forget_run`", "`forget`"].map(|name| text.contains(name));
     assert_eq!(named, [true, true, false], "{text}");
 }
+
+#[test]
+fn root_cause_of_a_conflict_is_a_conflict() {
+    let conflict = Error::Conflict { key: key(), expected: Some(1), found: Some(2) };
+    let first: &dyn std::error::Error = &conflict;
+    let root = std::iter::successors(Some(first), |error| error.source()).last().unwrap();
+    let root = root.downcast_ref::<Error>().unwrap();
+    assert!(root.is_conflict() && root.key().is_none(), "{root}");
+}

@@ -2,7 +2,7 @@
 
 use std::{error::Error as StdError, iter};
 
-use crate::{Error, Key, error::Changed};
+use crate::{Error, Key};
 
 /// An error that may be a conflict: another client changed the value first, and nothing was written.
 ///
@@ -56,7 +56,7 @@ impl IsConflict for Error {
 #[diagnostic::do_not_recommend]
 impl<E: AsRef<dyn StdError + Send + Sync>> IsConflict for E {
     fn is_conflict(&self) -> bool {
-        causes(self.as_ref()).any(<dyn StdError>::is::<Changed>)
+        causes(self.as_ref()).filter_map(<dyn StdError>::downcast_ref).any(Error::is_conflict)
     }
 
     fn key(&self) -> Option<&Key> {
