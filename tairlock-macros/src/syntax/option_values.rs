@@ -1,6 +1,6 @@
 //! The values of the options that both attributes have: `key`, times, `name`, `using`, `or_else`, `crate`.
 
-use proc_macro2::{Span, TokenStream};
+use proc_macro2::{Span, TokenStream, TokenTree};
 use quote::{ToTokens, quote_spanned};
 use syn::{Error, Expr, Lit, LitStr, Path, Result, parse::ParseStream, spanned::Spanned};
 
@@ -25,7 +25,7 @@ impl Time {
             }
             Self::Expr(expr) => {
                 let at = expr.span().resolved_at(Span::mixed_site());
-                if names_other_unit(expr) {
+                if names_other_unit(expr.to_token_stream()) {
                     return quote_spanned!(at=> #private::exact_time(#expr));
                 }
                 quote_spanned!(at=> #private::time(#expr))
@@ -42,31 +42,20 @@ impl Time {
     }
 }
 
-/// Whether `expr` is a constant, a variable or a field whose name ends in a unit other than seconds.
-fn names_other_unit(expr: &Expr) -> bool {
-    const UNITS: [&str; 12] = [
-        "ns",
-        "nanos",
-        "us",
-        "micros",
-        "ms",
-        "msec",
-        "millis",
-        "milliseconds",
-        "mins",
-        "minutes",
-        "hours",
-        "days",
-    ];
-    let name = match expr {
-        Expr::Group(group) => return names_other_unit(&group.expr),
-        Expr::Path(path) => path.path.segments.last().map(|last| last.ident.to_string()),
-        Expr::Field(field) => Some(field.member.to_token_stream().to_string()),
-        Expr::MethodCall(call) => Some(call.method.to_string()),
-        _ => None,
-    };
-    let name = name.unwrap_or_default().to_lowercase();
-    name.rsplit('_').next().is_some_and(|last| UNITS.contains(&last))
+/// Whether a name anywhere in `tokens` ends in a unit other than seconds.
+///
+/// A cast or a call does not change the unit. `keep = KEEP_DAYS as u64` would keep a payment's record for seconds.
+fn names_other_unit(tokens: TokenStream) -> bool {
+    const UNITS: &str = "ns nanosecond nano us microsecond micro ms msec milli millisecond min minute hr hour day week month year";
+    tokens.into_iter().any(|token| match token {
+        TokenTree::Group(group) => names_other_unit(group.stream()),
+        TokenTree::Ident(name) if name != "min" => {
+            let name = name.to_string().to_lowercase();
+            let last = name.rsplit('_').next().unwrap_or_default();
+            UNITS.split(' ').any(|unit| last == unit || last.strip_suffix('s') == Some(unit))
+        }
+        _ => false,
+    })
 }
 
 /// `name`: a setter.
@@ -171,5 +160,22 @@ impl OptionValue for Crate {
             .call(Path::parse_mod_style)
             .map(Self)
             .map_err(|_| Error::new(span, "`crate` is a path, as in `crate = my_crate::tairlock`"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unit_is_found_behind_casts_and_calls() {
+        let names_unit = |text: &str| names_other_unit(text.parse().unwrap());
+        for text in ["KEEP_DAYS as u64", "keep_days()", "u64::from(*x_ms)", "(self.ttl_min).into()"]
+        {
+            assert!(names_unit(text), "{text}");
+        }
+        for text in ["TTL", "self.ttl_secs", "TTL_SECONDS.min(60)", "items"] {
+            assert!(!names_unit(text), "{text}");
+        }
     }
 }
