@@ -178,7 +178,7 @@ impl fmt::Debug for IdempotencyMiddleware {
 }
 
 fn error(idempotency: &Idempotency, rejection: Rejection) -> Error {
-    LockRejection::new(rejection, idempotency.own_rejections()).into()
+    LockRejection::new(rejection, idempotency.own_rejections(true)).into()
 }
 
 /// Responds to a rejected request. An error would pass by the middlewares outside of this one, such as CORS.
@@ -196,8 +196,9 @@ fn refuse(
     rejection: Rejection,
     request: ServiceRequest,
 ) -> ServiceResponse<BoxBody> {
-    request
-        .error_response(LockRejection::new(rejection, idempotency.own_rejections()).not_executed())
+    request.error_response(
+        LockRejection::new(rejection, idempotency.own_rejections(false)).not_executed(),
+    )
 }
 
 async fn execute<S, B>(

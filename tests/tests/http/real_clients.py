@@ -28,7 +28,7 @@ def headers(order):
 
 
 def by_curl(order):
-    command = ["curl", "--disable", "--silent", *"--retry 20 --retry-connrefused".split()]
+    command = ["curl", "--disable", "--silent", *"--retry 20 --retry-all-errors".split()]
     for name, value in headers(order).items():
         command += ["--header", f"{name}: {value}"]
     # curl retries a replayed 500 to the end, and doubles its pause each time.

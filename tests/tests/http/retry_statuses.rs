@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tairlock::Client;
-use tairlock_tower::{Idempotency, OnIncomplete, Problem, RejectionHandler};
+use tairlock_tower::{Idempotency, OnIncomplete, Problem, RejectionHandler, RequestOutcome};
 
 use crate::{
     fixtures::Probe,
@@ -50,6 +50,7 @@ async fn status_tells_whether_to_retry() {
             ("/once", "book, nothing done", [busy, busy]),
             ("/once", "book", ["422 busy", unfinished]),
             ("/once", "lost", ["422 lost", unfinished]),
+            ("/once", "lost, nothing done", ["503 lost after 1"; 2]),
             ("/once", "conflict", ["422 conflict", unfinished]),
             ("/once", "unavailable", ["422 unavailable", unfinished]),
             ("/once", "absent", ["404 absent", unfinished]),
@@ -92,10 +93,11 @@ fn own_rejections_keep_a_chosen_status_and_a_chosen_body() {
         ("misconfigured", 500, false),
         ("too-long", 413, false),
     ] {
-        let response = idempotency.own_rejections().respond(&of_kind(kind));
+        let response = idempotency.own_rejections(true).respond(&of_kind(kind));
         let seen = (response.status().as_u16(), response.headers().contains_key("retry-after"));
         assert_eq!(seen, (status, has_retry_after), "{kind}");
     }
+    assert_eq!(idempotency.own_rejections(false).respond(&of_kind("lost")).status(), 503);
     for (chosen, expected) in [(409_u16, 422), (418, 418)] {
         let handler = RejectionHandler::new(move |rejection| {
             let mut response =
@@ -103,7 +105,7 @@ fn own_rejections_keep_a_chosen_status_and_a_chosen_body() {
             *response.status_mut() = chosen.try_into().expect("a status");
             response
         });
-        let handler = idempotency.clone().rejection_handler(handler).own_rejections();
+        let handler = idempotency.clone().rejection_handler(handler).own_rejections(true);
         let response = handler.respond(&of_kind("unfinished"));
         assert_eq!((response.status().as_u16(), &response.body()[..]), (expected, &b"sorry"[..]));
     }
@@ -123,5 +125,15 @@ async fn only_the_handlers_own_server_error_is_replayed() {
             assert_eq!(seen, expected, "{framework:?} {body}");
         }
         assert_eq!(probe.starts(), 4);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn own_outcome_function_decides_about_a_server_error() {
+    for framework in FRAMEWORKS {
+        let probe = probe(|it| it.replay_server_errors(true).outcome(|_| RequestOutcome::Unknown));
+        let service = framework.serve(&probe).await;
+        let seen = [send(&service, "/once", "fail").await, send(&service, "/once", "fail").await];
+        assert_eq!(seen, ["500", "409 unfinished"], "{framework:?}");
     }
 }

@@ -78,3 +78,19 @@ async fn request_is_found_under_the_key_of_release_0_1_0() {
     assert!(probe.idempotency.forget_run(&run).await.unwrap());
     assert!(record.read().await.expect("in memory").is_none());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn key_is_taken_literally_if_it_has_a_record() {
+    for framework in FRAMEWORKS {
+        let probe = Probe::new(Client::in_memory());
+        let service = framework.serve(&probe).await;
+        for key in ["a", "\" a\""] {
+            let headers = [("idempotency-key", key), ("x-account", "ada")];
+            with_timeout(post(service.addr, "/once", &headers, "fail")).await;
+        }
+        let spaced = unknown(&probe, Some("ada"), " a").await;
+        assert!(probe.idempotency.forget_run(&spaced).await.unwrap());
+        let plain = probe.idempotency.status(Some("ada"), "a").await.unwrap();
+        assert!(matches!(plain, RequestStatus::Unknown { .. }), "{framework:?}: {plain:?}");
+    }
+}

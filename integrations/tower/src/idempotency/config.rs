@@ -67,6 +67,7 @@ pub(super) struct IdempotencyConfig {
     added_headers: Vec<HeaderName>,
     pub(super) has_retry_statuses: bool,
     replays_server_errors: bool,
+    has_own_outcome: bool,
     pub(super) on_incomplete: OnIncomplete,
     on_lost: Option<OnLost>,
     handler: RejectionHandler,
@@ -91,6 +92,7 @@ impl Idempotency {
             added_headers: Vec::new(),
             has_retry_statuses: false,
             replays_server_errors: false,
+            has_own_outcome: false,
             on_incomplete: OnIncomplete::default(),
             on_lost: None,
             handler: RejectionHandler::default(),
@@ -133,6 +135,7 @@ impl Idempotency {
     /// The method, the path and the query are always compared. If the function returns `None`, the body is compared byte
     /// for byte, apart from a multipart boundary. So it is if the record was written without the function.
     /// **A request that differs only in what you leave out gets the response of the first one**, and is not executed.
+    /// If you change what the function returns, retries of earlier requests are refused as other requests.
     ///
     /// ```
     /// // JSON whose fields may come in any order.
@@ -223,7 +226,7 @@ impl Idempotency {
         self,
         outcome: impl Fn(&Parts) -> RequestOutcome + Send + Sync + 'static,
     ) -> Self {
-        self.set(|config| config.outcome = Arc::new(outcome))
+        self.set(|config| (config.outcome, config.has_own_outcome) = (Arc::new(outcome), true))
     }
 
     /// Sets the response headers that are stored, instead of the default ones.
@@ -269,6 +272,7 @@ impl Idempotency {
     ///
     /// The request then counts as completed: it is never executed again, and no operator finds it among the unfinished
     /// ones. A `LockRejection`, a 5xx with `Retry-After`, and a response that states its [`RequestOutcome`] keep their meaning.
+    /// If you set an [`outcome`](Self::outcome) function, that alone decides, and this option has no effect.
     pub fn replay_server_errors(self, is_on: bool) -> Self {
         self.set(|config| config.replays_server_errors = is_on)
     }
@@ -335,6 +339,7 @@ impl Idempotency {
         match (self.config.outcome)(response) {
             RequestOutcome::Unknown
                 if self.config.replays_server_errors
+                    && !self.config.has_own_outcome
                     && RequestOutcome::is_own_server_error(response) =>
             {
                 RequestOutcome::Completed

@@ -75,8 +75,8 @@ impl Fingerprint {
 
     /// Checks that this request repeats the one of `record`, which is stored under `key`.
     ///
-    /// The bytes decide unless both have the same other form. So instances of different releases, or with different
-    /// options, agree on identical requests.
+    /// The bytes decide unless both have the same other form. So instances of different releases, or with and without
+    /// a function of their own, agree on identical requests.
     pub(super) fn check_repeats(&self, record: &Record, key: &str) -> Result<(), Rejection> {
         let (own, request, authorization) = match (&self.content, &record.content) {
             (Some((form, own)), Some(first)) if *form == first.form => {

@@ -183,10 +183,13 @@ where
         let ready = mem::replace(&mut self.inner, clone);
         let layer = self.layer.clone();
         Box::pin(async move {
-            let handler = layer.idempotency.own_rejections();
+            let idempotency = layer.idempotency.clone();
             match layer.serve(ready, request).await {
                 Ok(response) => Ok(response),
-                Err(error) => error.into_response(handler),
+                Err(error) => {
+                    let has_begun = !matches!(error, LayerError::NotExecuted(_));
+                    error.into_response(idempotency.own_rejections(has_begun))
+                }
             }
         })
     }

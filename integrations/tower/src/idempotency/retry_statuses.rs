@@ -20,10 +20,10 @@ use crate::{problem::Problem, rejection::Rejection, rejection_handler::Rejection
 const AFTER: Duration = Duration::from_secs(1);
 
 impl Idempotency {
-    /// The mapping of the layer's own rejections to responses.
+    /// The mapping of the layer's own rejections to responses. `has_begun` tells that the handler was called.
     #[doc(hidden)]
     #[must_use]
-    pub fn own_rejections(&self) -> RejectionHandler {
+    pub fn own_rejections(&self, has_begun: bool) -> RejectionHandler {
         if !self.config.has_retry_statuses {
             return self.handler().clone();
         }
@@ -33,10 +33,10 @@ impl Idempotency {
             let problem = Problem::from_rejection(rejection);
             let may_retry = match rejection {
                 // The work was dropped in its middle.
-                Rejection::Lock(Error::Lost { .. }) => this.reruns(),
+                Rejection::Lock(Error::Lost { .. }) if has_begun => this.reruns(),
                 // The retry gets the response of the other execution.
                 Rejection::Overtaken { .. } => true,
-                _ => problem.retry_after.is_some(),
+                _ => is_transient(&problem),
             };
             let restated = restate(&mut head, problem, may_retry, Some(body.len() as u64));
             Response::from_parts(head, restated.unwrap_or(body))
@@ -55,7 +55,7 @@ impl Idempotency {
         let problem = Problem::of_response(response).filter(|_| self.config.has_retry_statuses)?;
         let may_retry = match outcome {
             RequestOutcome::Completed => return None,
-            RequestOutcome::NotExecuted => problem.retry_after.is_some(),
+            RequestOutcome::NotExecuted => is_transient(&problem),
             RequestOutcome::Unknown => self.reruns(),
         };
         restate(response, problem, may_retry, length)
@@ -64,6 +64,11 @@ impl Idempotency {
     fn reruns(&self) -> bool {
         self.config.on_incomplete == OnIncomplete::Rerun
     }
+}
+
+/// Returns whether the retry of a request that has done nothing can succeed.
+fn is_transient(problem: &Problem) -> bool {
+    problem.retry_after.is_some() || problem.kind == "lost"
 }
 
 /// Returns the new body if the old one, of `length`, is the problem's document, which repeats the status.

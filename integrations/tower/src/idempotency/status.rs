@@ -116,8 +116,13 @@ impl Idempotency {
     /// Returns the key of the record that decides about a request: a former key, if only that has one.
     #[doc(hidden)]
     pub async fn find_record(&self, scope: Option<&str>, key: &str) -> Result<String, Error> {
-        // An operator may copy the header's value with its quotes.
-        let unquoted = parse_key(key.as_bytes());
+        // An operator may copy the header's value with its quotes. But `a` and `"a"` may also be the keys of two requests.
+        let (literal, unquoted) = (key_of_record(scope, key), parse_key(key.as_bytes()));
+        if unquoted.as_deref().ok() != Some(key)
+            && self.record_call(&literal)?.read().await?.is_some()
+        {
+            return Ok(literal);
+        }
         let present = key_of_record(scope, unquoted.as_deref().unwrap_or(key));
         if self.record_call(&present)?.read().await?.is_none() {
             for former in former_keys(&present) {

@@ -205,6 +205,9 @@ async fn idempotent(state: AppState, body: String) -> HttpResponse {
         "lost" => HttpResponse::from_error(LockRejection::from(rejections::of_kind("lost"))),
         "book" => HttpResponse::from_error(booking().await),
         "book, own error" => HttpResponse::new(booking().await.status_code()),
+        "lost, nothing done" => HttpResponse::from_error(
+            LockRejection::from(rejections::of_kind("lost")).not_executed(),
+        ),
         "book, nothing done" => HttpResponse::from_error(booking().await.not_executed()),
         // As an application's own error type responds.
         "absent" | "conflict" | "exhausted" | "unavailable" => {

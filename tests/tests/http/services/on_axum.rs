@@ -235,6 +235,9 @@ async fn idempotent(State(state): State<AppState>, body: String) -> Response {
             let booked = book(&state.0.locks).await;
             booked.map_err(|error| Problem::from_error(&error).status).into_response()
         }
+        "lost, nothing done" => {
+            LockRejection::from(rejections::of_kind("lost")).not_executed().into_response()
+        }
         "book, nothing done" => {
             let booked = book(&state.0.locks).await;
             booked.map_err(|error| LockRejection::from(error).not_executed()).into_response()
