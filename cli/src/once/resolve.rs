@@ -84,7 +84,8 @@ fn result(arguments: &ResolveArguments) -> anyhow::Result<Vec<u8>> {
         Some(path) => fs::read(path).with_context(|| format!("cannot read {}", path.display()))?,
         None => arguments.result.clone().unwrap_or_default().into_encoded_bytes(),
     };
-    if arguments.raw { Ok(bytes) } else { Ok(json_text(&bytes)?.into()) }
+    let is_empty_response = arguments.status.is_some() && bytes.is_empty();
+    if arguments.raw || is_empty_response { Ok(bytes) } else { Ok(json_text(&bytes)?.into()) }
 }
 
 /// Returns the JSON in `bytes`, without the byte order mark and the line ending that an editor may have added.
@@ -95,7 +96,7 @@ fn json_text(bytes: &[u8]) -> anyhow::Result<&str> {
     {
         bail!("the result is UTF-16 or UTF-32; save it as UTF-8");
     }
-    let raw = "--raw is only for a program whose codec is not JSON";
+    let raw = "--raw is only for a program whose codec is not JSON, or for an HTTP response in another format";
     let Ok(text) = str::from_utf8(bytes) else {
         bail!("the result is not UTF-8; save it as UTF-8 ({raw})");
     };

@@ -93,13 +93,13 @@ pub fn read_confirm(
 /// # Errors
 /// The advice for a value that has none of these forms.
 pub fn parse_confirm(value: &str) -> Result<Confirm, &'static str> {
-    let value = unquoted(value);
+    let value = unquoted(value).to_ascii_lowercase().replace('_', "-");
     let confirm = match value.strip_prefix("connected-of:") {
-        Some(all) => all.parse().ok().filter(|all| *all > 0).map(Confirm::connected_of),
+        Some(all) => all.trim().parse().ok().filter(|all| *all > 0).map(Confirm::connected_of),
         None if value == "none" => Some(Confirm::none()),
         None => value.parse().ok().map(Confirm::replicas),
     };
     confirm.ok_or(
-        "write a number of replicas, `connected-of:` and the number of all replicas, or `none`",
+        "write `2` for two replicas, `connected-of:2` for those of two that are connected, or `none`; the number is at least 1",
     )
 }

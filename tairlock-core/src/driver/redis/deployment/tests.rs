@@ -191,6 +191,7 @@ fn variable_sets_either_form_of_confirmation() {
     assert_eq!(confirm(""), Ok(None));
     assert_eq!(confirm("2"), Ok(Some(Confirm::replicas(2))));
     assert_eq!(confirm("\"connected-of:2\"\r"), Ok(Some(Confirm::connected_of(2))));
+    assert_eq!(confirm("Connected_Of: 2"), Ok(Some(Confirm::connected_of(2))));
     assert_eq!(confirm("none"), Ok(Some(Confirm::none())));
     for value in ["0", "-1", "true", "connected-of:0", "connected-of", " "] {
         let text = confirm(value).unwrap_err().to_string();
