@@ -98,7 +98,8 @@ fn payments_are_made_once_under_faults() {
 fn double_payment_is_found() {
     let (is_clean, printed) = audit(&["--payments", "20", "--plant-double-payment"]);
     let found: Vec<_> = printed.lines().filter(|line| line.starts_with("payment ")).collect();
-    assert_eq!(found, ["payment 1 (Finishing) was charged more than once"], "{printed}");
+    let twice = |verb| format!("payment 1 (Finishing) was {verb} more than once");
+    assert_eq!(found, ["charged", "debited"].map(twice), "{printed}");
     assert!(!is_clean);
 }
 

@@ -13,7 +13,10 @@ const WRITES: usize = 4;
 
 async fn write(client: &Client, how: usize) -> Outcome<()> {
     let balance = client.versioned::<i64>("balance").default(0);
-    let debit = |balance: &mut i64| Ok(*balance -= 30);
+    let debit = |balance: &mut i64| {
+        *balance -= 30;
+        Ok(())
+    };
     match how {
         0 => balance.update(debit).await,
         1 => Values::new(balance).update(debit).await,

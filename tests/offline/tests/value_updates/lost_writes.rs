@@ -19,7 +19,10 @@ async fn write_of_a_version_that_can_return_is_not_repeated() {
         store.inject(Fault::reply_lost().during(Operation::Write));
         let total = store.client().versioned::<i64>("total");
         let total = if is_told { total.initial_version(first) } else { total };
-        let add = |total: &mut i64| Ok::<_, Error>(*total += 4711);
+        let add = |total: &mut i64| {
+            *total += 4711;
+            Ok::<_, Error>(())
+        };
         let update = tokio::spawn(async move {
             if is_several { Values::new(total).update(add).await } else { total.update(add).await }
         });

@@ -202,7 +202,11 @@ async fn single_attempts_take_turns_behind_an_update_without_a_change() {
     store.run(value("shop".into()).create(&0)).await.unwrap();
     let transfer = async |user: i64| {
         let both = Values::new((value("shop".into()), value(user.to_string())));
-        both.update(|(shop, _)| Ok::<_, Error>(*shop += user.min(1))).await
+        both.update(|(shop, _)| {
+            *shop += user.min(1);
+            Ok::<_, Error>(())
+        })
+        .await
     };
     assert!(store.run(join_all((0..100).map(transfer))).await.iter().all(Result::is_ok));
     assert_eq!(stored(&store, "shop").await, Some(99));

@@ -86,7 +86,10 @@ impl Writer {
             }
             Register::Foreign => (plain.clone(), plain.initial_version(1)),
         };
-        let toggle = |bit: &mut bool| Ok::<_, Error>(*bit = !*bit);
+        let toggle = |bit: &mut bool| {
+            *bit = !*bit;
+            Ok::<_, Error>(())
+        };
         match (write, value.read().await?) {
             (Write::Overwrite(bit), _) => self.book(write, creator.overwrite(&bit)).await,
             (Write::Fenced, _) => {

@@ -141,7 +141,14 @@ impl Caller {
             }
             Step::Debit(step) => {
                 let account = self.account(*step);
-                let debit = async |call| account.update(|it| Ok(it.push(call))).await;
+                let debit = async |call| {
+                    account
+                        .update(|it| {
+                            it.push(call);
+                            Ok(())
+                        })
+                        .await
+                };
                 self.write(*step, debit).await
             }
             Step::Transfer(step) => {
@@ -154,10 +161,13 @@ impl Caller {
             Step::Fails(Failure::NotFound) => {
                 client.versioned::<u32>("missing").update(|_| Ok(())).await
             }
-            Step::Fails(Failure::Invalid) => Ok(drop(client.inspect("").await?)),
+            Step::Fails(Failure::Invalid) => client.inspect("").await.map(drop).map_err(Into::into),
             Step::Fails(Failure::Unhealthy) => Ok(client.check_health(ms(1)).await?),
             Step::Declines => Err(Failed::Own),
-            Step::Sleep(time) => Ok(sleep(*time).await),
+            Step::Sleep(time) => {
+                sleep(*time).await;
+                Ok(())
+            }
             Step::Both(how, parts) => {
                 let [left, right] = parts.each_ref().map(|part| self.step(part));
                 match how {
@@ -177,7 +187,7 @@ impl Caller {
             }
             Step::Locked(part) => {
                 // If the function is dropped during its release, the enclosing body never learns of these commits.
-                let inside = Caller { commits: Arc::default(), ..self.clone() };
+                let inside = Self { commits: Arc::default(), ..self.clone() };
                 let mut told = Told { from: &inside, to: self, is_withheld: false };
                 let outcome = locked(&inside, part, &mut told.is_withheld).await;
                 told.is_withheld = false;

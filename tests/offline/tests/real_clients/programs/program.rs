@@ -67,9 +67,9 @@ pub(super) enum Step {
     /// An error of the body's own in the first runs.
     Declines,
     Sleep(Duration),
-    Both(Combinator, Box<[Step; 2]>),
-    Timeout(Duration, Box<Step>),
-    Locked(Box<Step>),
+    Both(Combinator, Box<[Self; 2]>),
+    Timeout(Duration, Box<Self>),
+    Locked(Box<Self>),
     Once(Box<Work>),
 }
 

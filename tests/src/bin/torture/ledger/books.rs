@@ -41,7 +41,15 @@ pub(super) fn book_blocking(
     let reserved = if is_failing(attempt) { sold_out.update(|_| Ok(())) } else { Ok(()) };
     let debits =
         client.versioned(account(payment)).default(Vec::new()).confirm(Confirm::replicas(1));
-    reserved.and(debits.update(|debits| Ok(debits.push(payment))))
+    reserved.and(debits.update(|debits| {
+        debits.push(payment);
+        Ok(())
+    }))
+}
+
+/// Returns another number for `attempt`, with which it does not fail.
+pub(super) const fn never_failing(attempt: u64) -> u64 {
+    attempt * 13 + 1
 }
 
 const fn is_failing(attempt: u64) -> bool {

@@ -193,6 +193,10 @@ impl Service {
     /// Returns the number of this attempt. The bank declines every tenth one, so that records are undone too.
     fn authorise(&self) -> Result<u64, Failure> {
         let attempt = self.attempts.fetch_add(1, Relaxed);
+        if self.is_planted {
+            // An attempt that fails midway would block the key before the second charge.
+            return Ok(books::never_failing(attempt));
+        }
         if attempt % 10 == 9 { Err(Failure::Declined) } else { Ok(attempt) }
     }
 
