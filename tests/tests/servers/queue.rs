@@ -1,4 +1,6 @@
 //! The server's queue for a lock: the scripts and the embedded store give the same answers and messages.
+//!
+//! The differential test compares the answers too, but it does not read the messages. Only this test notices a missing hint.
 
 use std::{
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
