@@ -26,7 +26,7 @@ use tokio::{
 };
 
 use super::{
-    books::{book, book_blocking},
+    books::{book, book_blocking, never_failing},
     log::{Entry, KEY_PREFIX, Log, Route},
     pause,
 };
@@ -195,7 +195,7 @@ impl Service {
         let attempt = self.attempts.fetch_add(1, Relaxed);
         if self.is_planted {
             // An attempt that fails midway would block the key before the second charge.
-            return Ok(books::never_failing(attempt));
+            return Ok(never_failing(attempt));
         }
         if attempt % 10 == 9 { Err(Failure::Declined) } else { Ok(attempt) }
     }
