@@ -46,13 +46,32 @@ impl Time {
 ///
 /// A cast or a call does not change the unit. `keep = KEEP_DAYS as u64` would keep a payment's record for seconds.
 fn names_other_unit(tokens: TokenStream) -> bool {
-    const UNITS: &str = "ns nanosecond nano us microsecond micro ms msec milli millisecond min minute hr hour day week month year";
+    const UNITS: &[&str] = &[
+        "ns",
+        "nanosecond",
+        "nano",
+        "us",
+        "microsecond",
+        "micro",
+        "ms",
+        "msec",
+        "milli",
+        "millisecond",
+        "min",
+        "minute",
+        "hr",
+        "hour",
+        "day",
+        "week",
+        "month",
+        "year",
+    ];
     tokens.into_iter().any(|token| match token {
         TokenTree::Group(group) => names_other_unit(group.stream()),
         TokenTree::Ident(name) if name != "min" => {
             let name = name.to_string().to_lowercase();
             let last = name.rsplit('_').next().unwrap_or_default();
-            UNITS.split(' ').any(|unit| last == unit || last.strip_suffix('s') == Some(unit))
+            UNITS.iter().any(|&unit| last == unit || last.strip_suffix('s') == Some(unit))
         }
         _ => false,
     })

@@ -27,6 +27,7 @@ use crate::{
         lock,
     },
     proto::{Address, HostAddresses},
+    time::Timestamp,
 };
 
 /// The time for which an address is tried alone, as RFC 8305 recommends.
@@ -79,8 +80,8 @@ impl HostName {
     ) -> Result<Option<Route>, BackendError> {
         let (outcome, lead) = self.choice.join();
         if let Some(lead) = lead {
-            let name = Arc::clone(self);
-            if spawn(move || lead.finish(name.choose(limit))).is_err() {
+            let (name, now) = (Arc::clone(self), io.now());
+            if spawn(move || lead.finish(name.choose(limit, now))).is_err() {
                 return Ok(lock(&self.state).route.clone());
             }
         }
@@ -109,13 +110,13 @@ impl HostName {
         lock(&self.state).addresses.on_failed(route.address);
     }
 
-    fn choose(&self, limit: Duration) -> Result<Route, BackendError> {
+    fn choose(&self, limit: Duration, now: Timestamp) -> Result<Route, BackendError> {
         let failed = |error: io::Error| connect_error(&error.into(), &self.address.to_string());
         self.is_looking_up.store(true, Ordering::Relaxed);
         let found = look_up(&self.address);
         self.is_looking_up.store(false, Ordering::Relaxed);
         let found = found.map_err(failed)?;
-        let candidates = lock(&self.state).addresses.candidates(&found, crate::time::now());
+        let candidates = lock(&self.state).addresses.candidates(&found, now);
         let address = match candidates[..] {
             [only] => only,
             _ => first_to_accept(candidates, limit).map_err(failed)?,
