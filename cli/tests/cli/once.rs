@@ -176,7 +176,7 @@ fn variable_sets_the_confirmation_unless_the_flag_does() {
         ("3", "--confirm-timeout=1ms", 125, "0 of 3 acknowledgements"),
         ("3", "--confirm=none", 0, ""),
         ("", "--verbose", 0, ""),
-        ("all", "--verbose", 125, "write a number of replicas"),
+        ("all", "--verbose", 125, "write `2` for two replicas"),
     ] {
         let ran = with(value, &["run", "job", flags, "true"]);
         let stderr = String::from_utf8_lossy(&ran.stderr);
