@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{interval, sleep};
 
 use crate::{
+    beside::Build,
     section::{Mode, Section},
     servers::{Kind, Servers, Usage, query},
     subjects::{Subject, bare},
@@ -46,7 +47,10 @@ pub(crate) struct Held {
     pub(crate) bytes_per_lease: u64,
 }
 
-pub(crate) fn measure(is_wanted: impl Fn(&Subject) -> bool) -> Result<Vec<Held>> {
+pub(crate) fn measure(
+    is_wanted: impl Fn(&Subject) -> bool,
+    beside: Option<&Build>,
+) -> Result<Vec<Held>> {
     use Subject::{AsyncRedisLock, Bare, Distkit, Rlock, Tairlock};
     let mut results = Vec::new();
     for (leases, ttl) in LOADS {
@@ -54,16 +58,22 @@ pub(crate) fn measure(is_wanted: impl Fn(&Subject) -> bool) -> Result<Vec<Held>>
             [Bare, Tairlock, Rlock, AsyncRedisLock, Distkit].into_iter().filter(&is_wanted)
         {
             eprintln!("{TITLE}: {leases}, {}", subject.name());
-            let servers = Servers::start(Kind::Redis7, 1)?;
-            let job =
-                serde_json::to_string(&Job { subject, leases, ttl, urls: servers.urls.clone() })?;
-            let mut command = Command::new(env::current_exe()?);
-            let output = command.args(["--hold", &job]).stderr(Stdio::inherit()).output()?;
-            ensure!(output.status.success(), "{} failed to hold {leases} leases", subject.name());
-            results.push(serde_json::from_slice(&output.stdout)?);
+            results.push(measure_in(Command::new(env::current_exe()?), subject, leases, ttl)?);
+            if let Some(build) = beside.filter(|_| subject.is_own()) {
+                let held = measure_in(build.command(), subject, leases, ttl)?;
+                results.push(Held { subject: build.name_of(subject), ..held });
+            }
         }
     }
     Ok(results)
+}
+
+fn measure_in(mut program: Command, subject: Subject, leases: u32, ttl: Duration) -> Result<Held> {
+    let servers = Servers::start(Kind::Redis7, 1)?;
+    let job = serde_json::to_string(&Job { subject, leases, ttl, urls: servers.urls.clone() })?;
+    let output = program.args(["--hold", &job]).stderr(Stdio::inherit()).output()?;
+    ensure!(output.status.success(), "{} failed to hold {leases} leases", subject.name());
+    Ok(serde_json::from_slice(&output.stdout)?)
 }
 
 /// Holds the leases of `job`, prints their cost as JSON, and ends the process.

@@ -61,13 +61,12 @@ fn count(job: &Job) -> Result<Count> {
 
 /// Runs `job` in this process, and prints the number of calls.
 pub(crate) fn call(job: Job) -> Result<()> {
-    let scenario = scenario::all().into_iter().find(|scenario| scenario.title == job.title);
-    let scenario = scenario.context("no such scenario")?;
+    let scenario = scenario::by_title(&job.title)?;
     let has_two_cores = Placement::CoreEach.is_possible();
     let placement = if has_two_cores { Placement::CoreEach } else { Placement::OneCore };
     let (servers, runtime) = placement.enter(|| scenario.start_servers())?;
     let round = runtime.block_on(async {
-        Callers::connect(job.subject, &scenario, &servers).await?.run(job.time).await
+        Callers::connect(job.subject, &scenario, &servers.urls).await?.run(job.time).await
     })?;
     println!("{}", round.latencies.len());
     Ok(())

@@ -1,5 +1,6 @@
 //! The benchmark of tairlock beside the bare commands and other lock libraries.
 
+mod beside;
 mod held;
 mod instructions;
 mod placement;
@@ -14,9 +15,10 @@ mod subjects;
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
+use beside::{Build, OtherCallers};
 use clap::Parser;
 use placement::Placement;
-use report::{Comparison, Report};
+use report::{Comparison, Measured, Report};
 use scenario::Scenario;
 use servers::Servers;
 
@@ -39,6 +41,9 @@ struct Arguments {
     /// Writes the Markdown, the same figures as JSON, and charts into this folder.
     #[arg(long, value_name = "FOLDER")]
     save: Option<PathBuf>,
+    /// Also measures this git revision of tairlock, such as the last release.
+    #[arg(long, value_name = "REVISION", conflicts_with = "instructions")]
+    beside: Option<String>,
     /// Counts the instructions of a call with valgrind, and measures no time.
     #[arg(long, conflicts_with = "save")]
     instructions: bool,
@@ -48,6 +53,9 @@ struct Arguments {
     /// The job of a process that this program has started.
     #[arg(long, hide = true)]
     hold: Option<String>,
+    /// The job of a process that runs the rounds of another revision.
+    #[arg(long, hide = true)]
+    serve: Option<String>,
     /// The job of a process between clients and a server.
     #[arg(long, hide = true)]
     relay: Option<String>,
@@ -65,6 +73,11 @@ fn main() -> Result<()> {
     if let Some(job) = &arguments.call {
         return instructions::call(serde_json::from_str(job)?);
     }
+    if let Some(job) = &arguments.serve {
+        return beside::serve(&serde_json::from_str(job)?);
+    }
+    let beside = arguments.beside.is_some().then(Build::from_env).transpose()?;
+    let beside = beside.as_ref();
     let matches = |name: &str, texts: &[String]| {
         texts.is_empty() || texts.iter().any(|text| name.contains(text))
     };
@@ -81,10 +94,11 @@ fn main() -> Result<()> {
     for scenario in &scenarios {
         eprintln!("{}", scenario.title);
         let (servers, runtime) = scenario.placement.enter(|| scenario.start_servers())?;
-        report.comparisons.push(runtime.block_on(compare(scenario, &servers, &arguments))?);
+        report.comparisons.push(runtime.block_on(compare(scenario, &servers, &arguments, beside))?);
     }
     if matches(held::TITLE, &arguments.only) {
-        let measure = || held::measure(|subject| matches(subject.name(), &arguments.subject));
+        let measure =
+            || held::measure(|subject| matches(subject.name(), &arguments.subject), beside);
         (report.held, _) = Placement::TwoCores.enter(measure)?;
     }
     let is_empty = report.comparisons.is_empty() && report.held.is_empty();
@@ -97,21 +111,31 @@ async fn compare(
     scenario: &Scenario,
     servers: &Servers,
     arguments: &Arguments,
+    beside: Option<&Build>,
 ) -> Result<Comparison> {
-    let time = Duration::from_millis(arguments.millis) * scenario.stretch();
-    let mut measured = Vec::new();
+    let (time, urls) =
+        (Duration::from_millis(arguments.millis) * scenario.stretch(), &servers.urls);
+    let mut subjects = Vec::new();
     for &subject in &scenario.subjects {
-        let callers = round::Callers::connect(subject, scenario, servers).await?;
+        let callers = round::Callers::connect(subject, scenario, urls).await?;
+        let job = beside::Job { title: scenario.title.clone(), subject, urls: urls.clone() };
+        let other = beside.filter(|_| subject.is_own());
+        let mut other = other.map(|build| OtherCallers::start(build, &job)).transpose()?;
         // Opens the remaining connections, and loads scripts.
         callers.run(time / 2).await.context(subject.name())?;
-        measured.push((subject, callers, Vec::new()));
+        other.as_mut().map(|other| other.run(time / 2)).transpose()?;
+        subjects.push((
+            callers,
+            other,
+            Measured { subject, rounds: Vec::new(), beside: Vec::new() },
+        ));
     }
     for _ in 0..arguments.rounds {
-        for (subject, callers, rounds) in &mut measured {
-            rounds.push(callers.run(time).await.context(subject.name())?);
+        for (callers, other, measured) in &mut subjects {
+            measured.rounds.push(callers.run(time).await.context(measured.subject.name())?);
+            measured.beside.extend(other.as_mut().map(|other| other.run(time)).transpose()?);
         }
     }
-    let rounds: Vec<_> =
-        measured.into_iter().map(|(subject, _, rounds)| (subject, rounds)).collect();
-    Ok(Comparison::new(scenario, servers.version()?, &rounds))
+    let measured: Vec<_> = subjects.into_iter().map(|(.., measured)| measured).collect();
+    Ok(Comparison::new(scenario, servers.version()?, &measured, beside))
 }

@@ -1,24 +1,27 @@
 //! A round: the callers of one subject run a scenario for some time.
 
 use std::{
+    process,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
+use serde::{Deserialize, Serialize};
 use tokio::{runtime::Handle, task};
 
 use crate::{
     scenario::Scenario,
     section::{Mode, Section, work},
-    servers::{Servers, Usage},
+    servers::Usage,
     subjects::{Client, Subject},
 };
 
 const TTL: Duration = Duration::from_secs(10);
 
 /// The figures of a round. Times are in seconds.
+#[derive(Deserialize, Serialize)]
 pub(crate) struct Round {
     pub(crate) per_second: f64,
     /// The times of all calls without their sections, sorted.
@@ -50,9 +53,8 @@ impl<'a> Callers<'a> {
     pub(crate) async fn connect(
         subject: Subject,
         scenario: &'a Scenario,
-        servers: &'a Servers,
+        urls: &'a [String],
     ) -> Result<Self> {
-        let urls = &servers.urls;
         let clients =
             try_join_all((0..scenario.clients).map(|_| subject.connect(urls, TTL))).await?;
         let callers = Self { subject, scenario, urls, clients };
@@ -63,7 +65,8 @@ impl<'a> Callers<'a> {
     fn key(&self, caller: usize) -> String {
         // The bare scripts have no readers, so nothing excludes them.
         let is_shared = self.scenario.is_contended && self.subject != Subject::ScriptPair;
-        format!("{:?}-{}", self.subject, if is_shared { 0 } else { caller })
+        // Another revision has the same subject on the same server.
+        format!("{:?}-{}-{}", self.subject, process::id(), if is_shared { 0 } else { caller })
     }
 
     /// Runs a round. Fails if two sections of a lock overlap, or if a counter misses an update.

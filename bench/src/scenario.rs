@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 
 use crate::{
     placement::Placement,
@@ -77,6 +77,10 @@ pub(crate) fn all() -> Vec<Scenario> {
     [free_locks(), busy_locks(), several_holders(), counters(), runs_once()].concat()
 }
 
+pub(crate) fn by_title(title: &str) -> Result<Scenario> {
+    all().into_iter().find(|scenario| scenario.title == title).context("no such scenario")
+}
+
 fn free_locks() -> Vec<Scenario> {
     let all = [&[Bare, BareNagle][..], &LIBRARIES].concat();
     let pipelined = [&all[..2], &[BarePipeline], &LIBRARIES].concat();
@@ -145,6 +149,10 @@ fn busy_locks() -> Vec<Scenario> {
     let scripted = [&all[..2], &[OwnScripts], &LIBRARIES].concat();
     let loops = [
         Scenario { section, ..one_key("Two clients in a loop, 1 ms under the lock", 2, &all) },
+        Scenario {
+            section,
+            ..one_key("The same two clients without notifications", 2, &[Blpop, Polling])
+        },
         Scenario { chart: Some("contention"), ..one_key("32 clients in a loop", 32, &scripted) },
         Scenario { clients: 1, ..one_key("32 tasks of one client in a loop", 32, &tasks) },
     ];

@@ -12,6 +12,7 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use redis::InfoDict;
 use rustix::time::{ClockId, clock_gettime};
+use serde::{Deserialize, Serialize};
 use tairlock_core::key::slot::SLOTS;
 
 use crate::relay;
@@ -166,23 +167,26 @@ fn wait_until(is_so: impl Fn() -> bool) -> Result<()> {
 }
 
 /// Used resources. Times are in seconds.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Deserialize, Serialize)]
 pub(crate) struct Usage {
     pub(crate) client_cpu: f64,
     pub(crate) server_cpu: f64,
     /// The reads of the servers from their sockets. A pipeline is usually one read.
     pub(crate) reads: f64,
+    /// The commands of the servers, with those inside scripts.
+    pub(crate) commands: f64,
 }
 
 impl Usage {
     pub(crate) fn now(urls: &[String]) -> Result<Self> {
         let client_cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime))?.as_secs_f64();
-        let mut usage = Self { client_cpu, server_cpu: 0.0, reads: 0.0 };
+        let mut usage = Self { client_cpu, server_cpu: 0.0, reads: 0.0, commands: 0.0 };
         for url in urls {
             let info = info(url)?;
             let field = |name| info.get::<f64>(name).with_context(|| format!("INFO has no {name}"));
             usage.server_cpu += field("used_cpu_sys")? + field("used_cpu_user")?;
             usage.reads += field("total_reads_processed")?;
+            usage.commands += field("total_commands_processed")?;
         }
         Ok(usage)
     }
@@ -193,6 +197,7 @@ impl Usage {
             client_cpu: (self.client_cpu - before.client_cpu) / units,
             server_cpu: (self.server_cpu - before.server_cpu) / units,
             reads: (self.reads - before.reads) / units,
+            commands: (self.commands - before.commands) / units,
         }
     }
 }

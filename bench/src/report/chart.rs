@@ -39,7 +39,7 @@ pub(super) fn draw(file: &Path, comparison: &Comparison) -> Result<()> {
     };
     write(&comparison.title, (20, 20), 22)?;
     for (row, y) in rows() {
-        write(row.subject, (20, y + 4), 16)?;
+        write(&row.subject, (20, y + 4), 16)?;
     }
     let panels = if comparison.callers == 1 { ALONE } else { TOGETHER };
     for ((heading, figure, text), x) in panels.into_iter().zip((LEFT..).step_by(PANEL as usize)) {
@@ -47,8 +47,7 @@ pub(super) fn draw(file: &Path, comparison: &Comparison) -> Result<()> {
         let most = comparison.rows.iter().map(figure).fold(f64::MIN_POSITIVE, f64::max);
         for (row, y) in rows() {
             let end = x + (figure(row) / most * LONGEST_BAR).ceil() as i32;
-            let colour =
-                if row.is_own() { RGBColor(56, 108, 176) } else { RGBColor(190, 197, 205) };
+            let colour = if row.is_own { RGBColor(56, 108, 176) } else { RGBColor(190, 197, 205) };
             area.draw(&Rectangle::new([(x, y), (end, y + 18)], colour.filled()))?;
             write(&text(figure(row)), (end + 6, y + 4), 15)?;
         }

@@ -2,26 +2,28 @@
 
 use std::fmt::{Display, Formatter, Result};
 
-use super::{Comparison, Report, Row, count, time};
+use super::{Comparison, Ratio, Report, Row, count, time};
 use crate::held::{self, Held};
 
 type Column<T> = (&'static str, fn(&T) -> String);
 
 const SPEED: [Column<Row>; 5] = [
-    ("", |row| if row.is_own() { format!("**{}**", row.subject) } else { row.subject.into() }),
+    ("", |row| if row.is_own { format!("**{}**", row.subject) } else { row.subject.clone() }),
     ("calls/s", |row| count(row.per_second)),
-    ("ratio", |row| format!("{:.2} ({:.2}–{:.2})", row.ratio, row.ratios[0], row.ratios[1])),
+    ("ratio", |row| row.ratio.text()),
     ("p50", |row| time(row.p50)),
     ("p99", |row| time(row.p99)),
 ];
+const GAIN: Column<Row> = ("gain", |row| row.gain.as_ref().map(Ratio::text).unwrap_or_default());
 const SHARES: [Column<Row>; 2] =
     [("longest", |row| time(row.longest)), ("fairness", |row| format!("{:.2}", row.fairness))];
 const TURNS: [Column<Row>; 2] =
     [("swaps", |row| format!("{:.1} %", row.swaps * 100.0)), ("gap", |row| time(row.gap))];
-const COST: [Column<Row>; 3] = [
+const COST: [Column<Row>; 4] = [
     ("client CPU", |row| time(row.client_cpu)),
     ("server CPU", |row| time(row.server_cpu)),
     ("reads", |row| format!("{:.2}", row.reads)),
+    ("commands", |row| format!("{:.1}", row.commands)),
 ];
 const HELD: [Column<Held>; 7] = [
     ("", |held| held.subject.clone()),
@@ -60,6 +62,9 @@ impl Display for Comparison {
         }
         writeln!(f, "{}.\n", self.server)?;
         let mut columns = SPEED.to_vec();
+        if self.rows.iter().any(|row| row.gain.is_some()) {
+            columns.insert(3, GAIN);
+        }
         if self.callers > 1 {
             columns.extend(SHARES);
         }

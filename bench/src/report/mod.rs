@@ -8,7 +8,7 @@ use std::{env, fs, path::Path, thread};
 use anyhow::Result;
 use serde::Serialize;
 
-use crate::{held::Held, round::Round, scenario::Scenario, subjects::Subject};
+use crate::{beside::Build, held::Held, round::Round, scenario::Scenario, subjects::Subject};
 
 /// The figures of a run.
 #[derive(Serialize)]
@@ -32,12 +32,15 @@ pub(crate) struct Comparison {
 /// The figures of a subject: medians of its rounds, except for `longest`. Times are in seconds.
 #[derive(Serialize)]
 struct Row {
-    subject: &'static str,
+    subject: String,
+    /// Whether it is tairlock as it is in the work tree.
+    #[serde(skip)]
+    is_own: bool,
     per_second: f64,
     /// The rate, divided by that of the first subject in the same round.
-    ratio: f64,
-    /// The lowest and the highest ratio of a round.
-    ratios: [f64; 2],
+    ratio: Ratio,
+    /// The rate, divided by that of the other revision in the same round.
+    gain: Option<Ratio>,
     p50: f64,
     p99: f64,
     longest: f64,
@@ -48,6 +51,35 @@ struct Row {
     client_cpu: f64,
     server_cpu: f64,
     reads: f64,
+    commands: f64,
+}
+
+/// The rounds of a subject, and those of the same subject in another revision.
+pub(crate) struct Measured {
+    pub(crate) subject: Subject,
+    pub(crate) rounds: Vec<Round>,
+    pub(crate) beside: Vec<Round>,
+}
+
+/// The ratios of two rates, round by round.
+#[derive(Serialize)]
+struct Ratio {
+    median: f64,
+    lowest: f64,
+    highest: f64,
+}
+
+impl Ratio {
+    fn new(rounds: &[Round], base: &[Round]) -> Self {
+        let ratios =
+            sorted(rounds.iter().zip(base).map(|(own, base)| own.per_second / base.per_second));
+        let [lowest, median, highest] = [0, 50, 100].map(|percent| percentile(&ratios, percent));
+        Self { median, lowest, highest }
+    }
+
+    fn text(&self) -> String {
+        format!("{:.2} ({:.2}–{:.2})", self.median, self.lowest, self.highest)
+    }
 }
 
 impl Report {
@@ -81,26 +113,30 @@ impl Comparison {
     pub(crate) fn new(
         scenario: &Scenario,
         server: String,
-        measured: &[(Subject, Vec<Round>)],
+        measured: &[Measured],
+        build: Option<&Build>,
     ) -> Self {
-        let (_, base) = &measured[0];
-        let rows =
-            measured.iter().map(|(subject, rounds)| Row::new(*subject, rounds, base)).collect();
+        let (base, mut rows) = (&measured[0].rounds, Vec::new());
+        for Measured { subject, rounds, beside } in measured {
+            let build = build.filter(|_| !beside.is_empty());
+            let (is_own, gain) = (subject.is_own(), build.map(|_| Ratio::new(rounds, beside)));
+            rows.push(Row { is_own, gain, ..Row::new(subject.name().into(), rounds, base) });
+            rows.extend(build.map(|build| Row::new(build.name_of(*subject), beside, base)));
+        }
         let &Scenario { callers, chart, .. } = scenario;
         Self { title: scenario.title.clone(), server, callers, chart, rows }
     }
 }
 
 impl Row {
-    fn new(subject: Subject, rounds: &[Round], base: &[Round]) -> Self {
+    fn new(subject: String, rounds: &[Round], base: &[Round]) -> Self {
         let median = |of: fn(&Round) -> f64| percentile(&sorted(rounds.iter().map(of)), 50);
-        let ratios =
-            sorted(rounds.iter().zip(base).map(|(own, base)| own.per_second / base.per_second));
         Self {
-            subject: subject.name(),
+            subject,
+            is_own: false,
             per_second: median(|round| round.per_second),
-            ratio: percentile(&ratios, 50),
-            ratios: [0, 100].map(|percent| percentile(&ratios, percent)),
+            ratio: Ratio::new(rounds, base),
+            gain: None,
             p50: median(|round| percentile(&round.latencies, 50)),
             p99: median(|round| percentile(&round.latencies, 99)),
             longest: rounds
@@ -115,11 +151,8 @@ impl Row {
             client_cpu: median(|round| round.per_call.client_cpu),
             server_cpu: median(|round| round.per_call.server_cpu),
             reads: median(|round| round.per_call.reads),
+            commands: median(|round| round.per_call.commands),
         }
-    }
-
-    fn is_own(&self) -> bool {
-        self.subject.starts_with("tairlock")
     }
 }
 

@@ -51,6 +51,7 @@ pub(crate) enum Subject {
     Tairlock,
     TairlockCluster,
     TairlockSync,
+    Polling,
     Attribute,
     Rslock,
     Rlock,
@@ -78,7 +79,7 @@ impl Subject {
             Self::Blpop => "BLPOP, without a lease",
             Self::BareQueue => "a bare queue",
             Self::OwnScripts => "a bare client of our scripts",
-            Self::Tairlock | Self::TairlockCluster | Self::Update => "tairlock",
+            Self::Tairlock | Self::TairlockCluster | Self::Polling | Self::Update => "tairlock",
             Self::TairlockSync => "tairlock-sync",
             Self::Attribute => "tairlock, attribute",
             Self::FirstRun => "tairlock, a first run",
@@ -92,6 +93,10 @@ impl Subject {
             Self::Excas => "EXCAS loop",
             Self::Watch => "WATCH loop",
         }
+    }
+
+    pub(crate) fn is_own(self) -> bool {
+        self.name().starts_with("tairlock")
     }
 
     /// Returns whether each caller needs a thread.
@@ -116,6 +121,10 @@ impl Subject {
             Self::Tairlock => Arc::new(own::Guards(own::connect(urls).await?, ttl)),
             Self::TairlockCluster => {
                 Arc::new(own::Guards(tairlock::Client::builder().cluster(urls).build().await?, ttl))
+            }
+            Self::Polling => {
+                let builder = tairlock::Client::builder().wait_mode(tairlock::WaitMode::Poll);
+                Arc::new(own::Guards(builder.url(&urls[0]).build().await?, ttl))
             }
             Self::TairlockSync => Arc::new(own::Blocking::connect(urls, ttl)?),
             Self::Attribute => Arc::new(own::Attribute(own::connect(urls).await?)),

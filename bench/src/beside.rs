@@ -1,0 +1,83 @@
+//! Another revision of tairlock as a subject. `bench/run` builds this program against it, and that build runs its rounds in
+//! a process of its own, on the same servers and cores.
+
+use std::{
+    env,
+    io::{self, BufRead, BufReader, Write},
+    path::PathBuf,
+    process::{Child, Command, Stdio},
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    placement::Placement,
+    round::{Callers, Round},
+    scenario,
+    subjects::Subject,
+};
+
+/// The other build. The name of its file is its version.
+pub(crate) struct Build(PathBuf);
+
+impl Build {
+    pub(crate) fn from_env() -> Result<Self> {
+        let path = env::var_os("TAIRLOCK_BENCH_BESIDE").context("--beside needs bench/run")?;
+        Ok(Self(path.into()))
+    }
+
+    pub(crate) fn command(&self) -> Command {
+        Command::new(&self.0)
+    }
+
+    pub(crate) fn name_of(&self, subject: Subject) -> String {
+        format!("{} ({})", subject.name(), self.0.file_name().unwrap_or_default().display())
+    }
+}
+
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Job {
+    pub(crate) title: String,
+    pub(crate) subject: Subject,
+    pub(crate) urls: Vec<String>,
+}
+
+/// The callers of one subject in a process of the other build, which ends with this value.
+pub(crate) struct OtherCallers(Child);
+
+impl OtherCallers {
+    pub(crate) fn start(build: &Build, job: &Job) -> Result<Self> {
+        let mut command = build.command();
+        command.arg("--serve").arg(serde_json::to_string(job)?);
+        Ok(Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?))
+    }
+
+    pub(crate) fn run(&mut self, time: Duration) -> Result<Round> {
+        let (input, output) =
+            self.0.stdin.as_mut().zip(self.0.stdout.as_mut()).context("no pipes")?;
+        writeln!(input, "{}", serde_json::to_string(&time)?)?;
+        let line = BufReader::new(output).lines().next().context("the other build has failed")?;
+        Ok(serde_json::from_str(&line?)?)
+    }
+}
+
+impl Drop for OtherCallers {
+    fn drop(&mut self) {
+        _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+/// Runs a round for each time that it reads, and prints its figures.
+pub(crate) fn serve(job: &Job) -> Result<()> {
+    let scenario = scenario::by_title(&job.title)?;
+    // This process has inherited the clients' cores, and uses all of them.
+    let ((), runtime) = Placement::TwoCores.enter(|| Ok(()))?;
+    let callers = runtime.block_on(Callers::connect(job.subject, &scenario, &job.urls))?;
+    for line in io::stdin().lines() {
+        let round = runtime.block_on(callers.run(serde_json::from_str(&line?)?))?;
+        println!("{}", serde_json::to_string(&round)?);
+    }
+    Ok(())
+}
