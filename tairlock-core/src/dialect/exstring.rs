@@ -10,7 +10,7 @@ use crate::{
     BackendError, Key,
     error::backend::BackendErrorKind,
     op::Response,
-    value::{Expiry, MAX_VERSION, StoredValue, ValueAction, version_exhausted},
+    value::{Expiry, MAX_VERSION, StoredValue, ValueAction},
 };
 
 static READ: LuaScript = lua_script!("exstring_read.lua");
@@ -94,27 +94,13 @@ fn decode_script(params: &OpParams, reply: Reply) -> Decoded {
             Some(Reply::Bytes(word)) => word.as_slice(),
             _ => b"",
         },
+        Reply::Bytes(_) => return HASH.decode(params, reply),
         _ => return unexpected_of_script(reply),
     };
-    match (word, params.action()) {
-        (b"done", ValueAction::Swap { expected, .. }) => {
-            Decoded::Response(Response::Written(expected + 1))
-        }
-        (b"done", _) => match &reply {
-            Reply::Array(parts) => match parts.get(1) {
-                Some(Reply::Bytes(text)) => super::hash::version_in(text).map_or_else(
-                    || Decoded::unexpected(Reply::Nil),
-                    |version| Decoded::Response(Response::Written(version)),
-                ),
-                _ => Decoded::unexpected(Reply::Nil),
-            },
-            _ => Decoded::unexpected(Reply::Nil),
-        },
-        (b"none", _) => Decoded::Response(Response::KeyMissing),
-        (b"held", _) => HASH.decode(params, reply),
-        (b"moved", _) => Decoded::FollowUp(&GET),
-        (b"end", _) => Decoded::Error(version_exhausted()),
-        (b"far", _) => Decoded::FollowUp(&OverwriteLargeVersion),
+    match word {
+        b"done" | b"none" | b"held" | b"end" => HASH.decode(params, reply),
+        b"moved" => Decoded::FollowUp(&GET),
+        b"far" => Decoded::FollowUp(&OverwriteLargeVersion),
         _ => Decoded::unexpected(reply),
     }
 }

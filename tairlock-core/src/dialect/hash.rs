@@ -49,9 +49,15 @@ fn encode(params: &OpParams, form: Form) -> Command {
 }
 
 fn decode(params: &OpParams, reply: Reply) -> Decoded {
-    let parts = match reply {
-        Reply::Array(parts) => parts,
-        other => return Decoded::unexpected(other),
+    let parts = match (reply, params.action()) {
+        // A word costs the server less than an array.
+        (Reply::Bytes(word), ValueAction::Swap { expected, .. })
+            if word == b"done" && *expected < MAX_VERSION =>
+        {
+            return Decoded::Response(Response::Written(expected + 1));
+        }
+        (Reply::Array(parts), _) => parts,
+        (other, _) => return Decoded::unexpected(other),
     };
     match ScriptReply::read(parts) {
         Some(ScriptReply::Stored(stored)) => {

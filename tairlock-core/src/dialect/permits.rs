@@ -22,14 +22,15 @@ static HOLDERS_SCRIPT: LuaScript = lua_script!("permits_record.lua", "permits_in
 /// Acquires permits, or joins the queue.
 pub(super) static ACQUIRE: QueueScript = queue_script!(
     [
-        "common.lua",
+        "caller.lua",
         "next_fence.lua",
         "grant.lua",
+        "clock.lua",
         "permits_record.lua",
         "permits_lock.lua",
         "permits_admit.lua"
     ],
-    ["queue.lua", "permits_enter.lua"],
+    ["waiter.lua", "queue.lua", "permits_enter.lua", "enter.lua"],
     with_entry,
     queue::on_entered,
     None
@@ -37,14 +38,14 @@ pub(super) static ACQUIRE: QueueScript = queue_script!(
 /// Gives permits back, or leaves the queue, and offers what is free.
 pub(super) static RELEASE: QueueScript = queue_script!(
     [
-        "common.lua",
+        "clock.lua",
         "permits_record.lua",
         "permits_lock.lua",
         "permits_release.lua",
         "next_fence.lua",
         "grant.lua"
     ],
-    ["queue.lua", "permits_leave.lua"],
+    ["waiter.lua", "queue.lua", "departure.lua", "permits_leave.lua"],
     queue::with_departure,
     queue::on_left,
     None
@@ -57,8 +58,8 @@ pub(super) static RESUME: ScriptEncoding =
     script_encoding!(resume, |_, reply| script::decode(reply, Response::Renewed));
 /// Changes the number of permits.
 pub(super) static RESIZE: QueueScript = queue_script!(
-    ["common.lua", "next_fence.lua", "grant.lua", "permits_record.lua", "permits_lock.lua"],
-    ["queue.lua", "permits_resize.lua"],
+    ["next_fence.lua", "grant.lua", "clock.lua", "permits_record.lua", "permits_lock.lua"],
+    ["waiter.lua", "queue.lua", "permits_resize.lua"],
     with_number,
     on_resized,
     None

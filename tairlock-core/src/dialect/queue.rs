@@ -46,16 +46,23 @@ pub(super) use queue_script;
 
 /// Claims the lock, acquires it, or joins its queue.
 pub(super) static ENTER: QueueScript = queue_script!(
-    ["common.lua", "next_fence.lua", "grant.lua", "string_claim.lua"],
-    ["queue.lua", "string_lock.lua", "enter.lua"],
+    [
+        "caller.lua",
+        "next_fence.lua",
+        "grant.lua",
+        "string_claim.lua",
+        "clock.lua",
+        "string_lock.lua"
+    ],
+    ["waiter.lua", "queue.lua", "string_enter.lua", "enter.lua"],
     with_entry,
     on_entered,
     None
 );
 /// Leaves the queue, releases the lock, and offers it.
 pub(super) static LEAVE: QueueScript = queue_script!(
-    ["common.lua", "next_fence.lua", "grant.lua"],
-    ["queue.lua", "string_lock.lua", "leave.lua"],
+    ["next_fence.lua", "grant.lua", "clock.lua", "string_lock.lua"],
+    ["waiter.lua", "queue.lua", "departure.lua", "leave.lua"],
     with_departure,
     on_left,
     Some(IS_DIRECT)
@@ -111,7 +118,7 @@ pub(super) fn with_lease(command: Command, entry: &QueueEntry) -> Command {
     command.arg(&entry.token).arg(entry.ttl.as_millis()).arg(fence_retention(entry))
 }
 
-/// Appends the arguments of *enter*, as `parse_caller` in `grant.lua` reads them.
+/// Appends the arguments of *enter*, as `caller.lua` reads them.
 pub(super) fn with_entry(command: Command, params: &OpParams) -> Command {
     let entry = params.entry();
     let count = entry.token.permits().map(|permits| u64::from(permits.count));
@@ -159,6 +166,8 @@ fn fence_retention(entry: &QueueEntry) -> u64 {
 pub(super) fn on_entered(params: &OpParams, reply: Reply) -> Decoded {
     let parts = match reply {
         Reply::Array(parts) => parts,
+        // A word costs the server less than an array.
+        word @ Reply::Bytes(_) => vec![word],
         other => return Decoded::unexpected(other),
     };
     let mut parts = parts.into_iter();

@@ -2,39 +2,43 @@
 
 -- A late claim may follow an extension or a downgrade, so it neither shortens the lease nor raises its permits. A writer
 -- becomes a reader by claiming one permit.
-local function prolong(lock, caller)
+local function prolong(lock, holder)
   local own = lock.own
-  remove_own(lock, caller.token)
-  store_lease(lock, caller.token, math.min(caller.count, own.count), math.max(own.ends, lock.now + caller.ttl * 1000))
-end
-
--- Returns the reply, unless the queue has a part in it. With `adopts`, the caller accepts the number of permits that the lock has.
-local function reply_at_once(lock, caller, kind, capacity, adopts)
-  -- A holder keeps its permits when their number changes.
-  if lock.own then
-    if caller.mode == 'try' then return claim(lock, caller) end
-    return caller.count >= lock.own.count and claim(lock, caller, prolong)
+  local lease = {token = holder.token, count = math.min(holder.count, own.count), ttl = holder.ttl}
+  if own.ends > lock.now + holder.ttl * 1000 then
+    lease.ends, lease.ttl = own.ends, string.format('%.0f', math.ceil((own.ends - lock.now) / 1000))
   end
-  if not lock.kind then lock.kind, lock.capacity = kind, capacity end
-  local has_other_number = lock.capacity ~= capacity and not adopts or lock.capacity < caller.count
-  if lock.kind ~= kind or has_other_number then return {'kind', lock.kind .. ' ' .. to_text(lock.capacity)} end
-  return caller.mode ~= 'refresh' and lock.fits(lock, caller) and nobody_waits() and admit(lock, caller)
+  remove_own(lock, holder.token)
+  store_lease(lock, lease)
 end
 
-local caller = parse_caller(ARGV)
-local lock, reply = permits_lock(caller.token)
+local lock, refusal = permits_lock(caller.token)
+if not lock then return refusal end
 -- Further arguments are waiters of the same client, whose lifetimes begin again. That a full server refuses this must not fail a claim.
-if lock and ARGV[12] then
-  local now, has_refreshed = to_text(lock.now), false
+if ARGV[12] then
+  local refreshed, has_refreshed = string.format('%.0f', now), false
   for i = 12, #ARGV do
     local record = redis.pcall('HMGET', KEYS[3], ARGV[i])[1]
-    local behind_time = string.match(record or '', '^%d+( %d+ %x+ .*)$')
-    if behind_time and redis.pcall('HSET', KEYS[3], ARGV[i], now .. behind_time) == 0 then has_refreshed = true end
+    local rest = string.match(record or '', '^%d+( %d+ %x+ .*)$')
+    if rest and redis.pcall('HSET', KEYS[3], ARGV[i], refreshed .. rest) == 0 then has_refreshed = true end
   end
-  if has_refreshed and redis.call('PTTL', KEYS[2]) < caller.lifetime then
-    redis.call('PEXPIRE', KEYS[2], caller.lifetime * 2)
-    redis.call('PEXPIRE', KEYS[3], caller.lifetime * 2)
+  if has_refreshed and redis.call('PTTL', KEYS[2]) < lifetime + 0 then
+    redis.call('PEXPIRE', KEYS[2], lifetime * 2)
+    redis.call('PEXPIRE', KEYS[3], lifetime * 2)
   end
 end
-reply = reply or reply_at_once(lock, caller, ARGV[9], tonumber(ARGV[10]), ARGV[11] == '1')
-if reply then return reply end
+
+-- A holder keeps its permits when their number changes.
+if lock.own then
+  if mode == 'try' then return (grant(lock, caller, 'ours')) end
+  if caller.count >= lock.own.count then return (grant(lock, caller, 'ours', prolong)) end
+else
+  -- With `adopts`, the caller accepts the number of permits that the lock has.
+  local kind, capacity, adopts = ARGV[9], ARGV[10] + 0, ARGV[11] == '1'
+  if not lock.kind then lock.kind, lock.capacity = kind, capacity end
+  local has_other_number = lock.capacity ~= capacity and not adopts or lock.capacity < caller.count
+  if lock.kind ~= kind or has_other_number then return {'kind', string.format('%s %.0f', lock.kind, lock.capacity)} end
+  if mode ~= 'refresh' and lock.used + caller.count <= lock.capacity and redis.pcall('EXISTS', KEYS[2]) == 0 then
+    return (grant(lock, caller, 'granted', store_lease))
+  end
+end

@@ -1,6 +1,7 @@
 -- The rest of *leave* for permits: removes `token` from the lock and from its queue, and offers what is free.
 if not lock and refusal.err then return refusal end
-unqueue(token)
+-- A holder is never in the queue.
+if not (lock and lock.own) then unqueue(token) end
 if not lock then return HELD_BY_OTHER end
 if not lock.kind then
   -- The number of permits has ended with the key, and the caller's may be outdated. The first waiter brings its own.
@@ -13,7 +14,7 @@ if not lock.own then
 end
 remove_own(lock, token)
 if rest ~= '0' then
-  store_lease(lock, token, lock.own.count, lock.now + rest * 1000)
+  store_lease(lock, {token = token, count = lock.own.count, ttl = rest})
   notify_first(lock)
   return RETAINED
 end

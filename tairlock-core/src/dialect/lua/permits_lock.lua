@@ -14,20 +14,11 @@ local function save(lock)
   if lock.used == 0 then redis.call('DEL', KEYS[1]) else redis.call('HSET', KEYS[1], 'state', state_text(lock)) end
 end
 
-local function nobody_waits()
-  return redis.pcall('EXISTS', KEYS[2]) == 0
-end
-
-local function has_no_permit_left(lock)
-  return lock.used >= lock.capacity
-end
-
-local function has_permits_for(lock, waiter)
-  return lock.used + waiter.count <= lock.capacity
-end
-
 -- Stores a lease and the state in one command, so that no error leaves permits uncounted. The key outlives every lease.
-local function store_lease(lock, token, count, ends)
+-- A `lease` has a `token`, a `count` and a `ttl`, and its exact end if it keeps an earlier one.
+local function store_lease(lock, lease)
+  local ttl = lease.ttl + 0
+  local count, ends = lease.count, lease.ends or lock.now + ttl * 1000
   local is_only = lock.used == 0
   if is_only then
     lock.next_end = ends
@@ -36,13 +27,8 @@ local function store_lease(lock, token, count, ends)
     lock.next_end = math.min(lock.next_end, math.max(ends, lock.now + holders * SCAN_PAUSE))
   end
   lock.used = lock.used + count
-  redis.call('HSET', KEYS[1], 'state', state_text(lock), token, string.format('%.0f %.0f', count, ends))
-  local ttl = math.ceil((ends - lock.now) / 1000)
-  if is_only or redis.call('PTTL', KEYS[1]) < ttl then redis.call('PEXPIRE', KEYS[1], to_text(ttl)) end
-end
-
-local function store_permits(lock, waiter)
-  store_lease(lock, waiter.token, waiter.count, lock.now + waiter.ttl * 1000)
+  redis.call('HSET', KEYS[1], 'state', state_text(lock), lease.token, string.format('%.0f %.0f', count, ends))
+  if is_only or redis.call('PTTL', KEYS[1]) < ttl then redis.call('PEXPIRE', KEYS[1], lease.ttl) end
 end
 
 -- Removes the caller's lease, `lock.own`. The state counts its permits until it is stored.
@@ -77,12 +63,9 @@ end
 -- Returns nil and the reply if the key holds something else.
 local function permits_lock(token)
   local values = redis.pcall('HMGET', KEYS[1], 'state', token)
-  if values.err and not is_wrong_type(values) then return nil, values end
+  if values.err and not string.find(values.err, 'WRONGTYPE', 1, true) then return nil, values end
   if values.err then return nil, {'kind', redis.call('TYPE', KEYS[1]).ok} end
-  local lock = {
-    now = server_time(), kind = false, capacity = 0, used = 0, next_end = 0, own = false,
-    has_permits = true, is_full = has_no_permit_left, fits = has_permits_for, grant = store_permits,
-  }
+  local lock = {now = now, kind = false, capacity = 0, used = 0, next_end = 0, own = false, has_permits = true, store = store_lease}
   if not values[1] then
     if redis.call('EXISTS', KEYS[1]) == 1 then return nil, {'kind', 'hash'} end
     return lock
