@@ -1,4 +1,6 @@
 //! The code blocks of the README, of the book and of the attributes' pages, as documentation tests.
+//!
+//! The blocks in `tutorial/` form one project, which `tests/packages` builds, tests and deploys.
 
 // Readers copy these blocks, and rustdoc hides this warning by default.
 #![doc(test(attr(allow(unused), deny(unused_must_use))))]
@@ -74,8 +76,8 @@ mod guide_sharing_locks {}
 #[doc = include_str!("guide/testing.md")]
 mod guide_testing {}
 
-#[doc = include_str!("guide/production.md")]
-mod guide_production {}
+#[doc = include_str!("guide/web-programs.md")]
+mod guide_web_programs {}
 
 #[doc = include_str!("guide/operations.md")]
 mod guide_operations {}
@@ -109,3 +111,6 @@ mod reference_observability {}
 
 #[doc = include_str!("reference/reliability.md")]
 mod reference_reliability {}
+
+#[doc = include_str!("reference/connections.md")]
+mod reference_connections {}

@@ -3,6 +3,24 @@
 //! This crate has the API of `tairlock`, without an async runtime.
 //! The folder `docs` of the repository has the guide, and the reference for options, errors, servers and permissions.
 //!
+//! # Which type for which task
+//!
+//! Everything starts from a [`Client`]. Create one per process, and clone it.
+//!
+//! | To | Call | Type | Attribute |
+//! |---|---|---|---|
+//! | let one caller work at a time | [`Client::lock`] | [`Lock`] | `#[distributed_lock]` |
+//! | take several locks without a deadlock | [`Client::lock_all`] | [`LockAll`] | the same, with `keys` |
+//! | admit many readers or one writer | [`Client::rw_lock`] | [`RwLock`] | the same, with `mode` |
+//! | admit a few callers at a time | [`Client::semaphore`] | [`Semaphore`] | the same, with `permits` |
+//! | change a stored value atomically | [`Client::versioned`] | [`Versioned`] | `#[optimistic_retry]` |
+//! | change several values atomically | [`Values::new`] | [`Values`] | the same, with `keys` |
+//! | do work at most once, such as a payment | [`Client::once`] | [`Once`] | `#[run_once]` |
+//! | run endless work on one instance | [`Client::election`] | [`Election`] | |
+//! | reject the write of a former holder | [`Client::fenced`] | [`Fenced`] | |
+//! | hand a lock to another process | [`LockGuard::detach`] | [`DetachedLease`] | |
+//! | set the address, a key prefix or timeouts | [`Client::builder`] | [`ClientBuilder`] | |
+//!
 //! # Mutual exclusion
 //!
 //! `#[distributed_lock]` is for work that may be repeated, but must not overlap:

@@ -31,7 +31,7 @@ impl LockRejection {
 
     /// States that nothing of the request was done, so that a repetition with its `Idempotency-Key` is executed.
     ///
-    /// Without this, a request whose handler returns the rejection counts as incomplete.
+    /// Without this, a request whose handler returns the rejection has an unknown outcome.
     #[must_use]
     pub fn not_executed(self) -> Self {
         Self(self.0.not_executed())

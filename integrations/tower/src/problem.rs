@@ -200,7 +200,7 @@ impl Problem {
         rejection.map(Self::from_rejection).or_else(|| response.extensions.get().cloned())
     }
 
-    /// The URI that identifies the kind of problem and links to its description.
+    /// The URI that identifies the kind of problem. Clients can compare it; it is not a page to fetch.
     #[must_use]
     pub fn type_uri(&self) -> String {
         format!("{DOCS_URL}{}", self.kind)

@@ -53,7 +53,7 @@ impl fmt::Debug for RejectionHandler {
 /// A [`Rejection`] together with the [`RejectionHandler`] that turns it into a response.
 ///
 /// A handler can return it as its error type: `?` and the attributes convert a [`tairlock::Error`] into
-/// it. An idempotent request that ends with it counts as incomplete, because the handler may have done part of its work.
+/// it. An idempotent request that ends with it has an unknown outcome, because the handler may have done part of its work.
 /// [`not_executed`](Self::not_executed) says otherwise.
 #[derive(Clone, Debug)]
 pub struct LockRejection {

@@ -189,7 +189,7 @@ async fn check_restock(addr: SocketAddr, locks: &Client) {
 fn documented_handlers_are_compiled_and_run() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let read = |path: &str| std::fs::read_to_string(folder.join(path)).expect(path);
-    let page = read("../docs/guide/handlers.md");
+    let page = read("../docs/guide/handlers.md") + &read("../docs/guide/idempotency.md");
     let sources = ["handlers.rs", "handlers/on_axum.rs", "handlers/on_actix.rs"];
     let sources = sources.map(|file| read(&format!("tests/http/{file}"))).concat();
     let blocks: Vec<_> = page.split("```rust\n").skip(1).collect();

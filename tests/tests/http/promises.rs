@@ -1,4 +1,4 @@
-//! Tests of the table in `docs/guide/handlers.md` that says what becomes of a request and of its repetition.
+//! Tests of the table in `docs/guide/idempotency.md` that says what becomes of a request and of its repetition.
 //!
 //! Each test plays an event, and writes the cells of its row from what it has observed.
 
@@ -40,12 +40,7 @@ const ROWS: &[(&str, &str, End, &str)] = &[
         "no response",
     ),
     ("loses the lease of its record", "ok", End::LosesLease, "its response"),
-    (
-        "refuses: 401, 403 to 407, 409, 411 to 415, 417, 421, 425, 426, 428, 429, 431",
-        "refuse",
-        End::Responds,
-        "its response",
-    ),
+    ("responds with a refusal, such as 401 or 404", "refuse", End::Responds, "its response"),
     ("responds with 408 or 5xx, and `Retry-After`", "later", End::Responds, "its response"),
     ("responds with 423, or with any other 408 or 5xx", "fail", End::Responds, "its response"),
     ("returns an error of a lock or a value", "lost", End::Responds, "503 `lost`"),
@@ -60,7 +55,7 @@ const RECORD: &str = "idempotency:%_:a";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn documented_promises_are_kept() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guide/handlers.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guide/idempotency.md");
     let page = std::fs::read_to_string(page).expect("the page");
     let (_, table) = page.split_once("\n| The handler… |").expect("the table");
     let documented: Vec<_> =

@@ -306,7 +306,7 @@ fn requests_of_killed_instances_on_actix_are_settled() {
 
 #[test]
 fn settings_are_those_of_the_guide() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guide/handlers.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guide/idempotency.md");
     let page = fs::read_to_string(page).expect("the page");
     let (_, table) = page.split_once("\n| Client |").expect("the table");
     let rows: Vec<_> = table.lines().skip(2).take_while(|line| line.starts_with('|')).collect();

@@ -160,7 +160,7 @@ impl Idempotency {
 
     /// Sets the ttl of the lock, which is renewed while a request is in progress. Defaults to 10 s.
     ///
-    /// After a crash, the request counts as incomplete when the ttl has passed.
+    /// After a crash, the request has an unknown outcome when the ttl has passed.
     ///
     /// # Panics
     /// If it is not 10 ms to 24 days.
@@ -270,8 +270,8 @@ impl Idempotency {
 
     /// Sets whether the handler's own 5xx is stored and replayed, like a success. Defaults to `false`.
     ///
-    /// The request then counts as completed: it is never executed again, and no operator finds it among the unfinished
-    /// ones. A `LockRejection`, a 5xx with `Retry-After`, and a response that states its [`RequestOutcome`] keep their meaning.
+    /// The request then counts as completed: it is never executed again, and no operator finds it among the unknown
+    /// outcomes. A `LockRejection`, a 5xx with `Retry-After`, and a response that states its [`RequestOutcome`] keep their meaning.
     /// If you set an [`outcome`](Self::outcome) function, that alone decides, and this option has no effect.
     pub fn replay_server_errors(self, is_on: bool) -> Self {
         self.set(|config| config.replays_server_errors = is_on)

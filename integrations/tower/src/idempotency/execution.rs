@@ -39,7 +39,7 @@ pub enum Completion {
     TooLarge,
     /// The work was not begun, so the record is removed.
     Discarded,
-    /// The work may have been done, so the request stays incomplete.
+    /// The work may have been done, so the outcome stays unknown.
     Unknown,
 }
 
@@ -56,7 +56,7 @@ impl From<RequestOutcome> for Completion {
 
 impl Idempotency {
     /// Looks up the record with this key ([`record_key`](Self::record_key)), and waits for a request with
-    /// the key that is in progress. Without a record, it also looks under the keys of release af42542.
+    /// the key that is in progress. Without a record, it also looks under the keys of release 0.1.0.
     ///
     /// # Errors
     /// [`Rejection::IdempotencyKeyReused`], [`Rejection::OtherAuthorization`], [`Rejection::InFlight`],
@@ -176,8 +176,8 @@ impl RecordLookup<'_> {
 
 /// The right to execute a request, which holds the lock of its record.
 ///
-/// Dropping it after [`begin`](Self::begin) and before [`complete`](Self::complete) leaves the request
-/// incomplete.
+/// Dropping it after [`begin`](Self::begin) and before [`complete`](Self::complete) leaves the request's
+/// outcome unknown.
 #[must_use]
 pub struct Execution {
     locked: LockedRecord<Record, RecordGuard>,
@@ -195,7 +195,7 @@ impl Execution {
         ExecutionMark(self.key.clone())
     }
 
-    /// Records that the request has begun. From here on it counts as incomplete until it completes.
+    /// Records that the request has begun. From here on it has an unknown outcome until it completes.
     ///
     /// If the client has `confirm`, the replicas must acknowledge the record.
     ///

@@ -21,7 +21,7 @@ pub enum RequestStatus {
     Missing,
     /// The request is being executed. After a crash, it stays in this state until its [`ttl`](Idempotency::ttl) has passed.
     Running,
-    /// The request is unfinished: it has begun, and may have done its work.
+    /// The outcome is unknown: the request has begun, and may have done its work.
     #[non_exhaustive]
     Unknown {
         /// The execution, which [`resolve_run`](Idempotency::resolve_run) and [`forget_run`](Idempotency::forget_run) take.
@@ -35,7 +35,7 @@ pub enum RequestStatus {
     },
 }
 
-/// An execution that [`Idempotency::status`] has found unfinished.
+/// An execution that [`Idempotency::status`] has found with an unknown outcome.
 ///
 /// There is none for an execution in progress, because what you found out about that could be outdated by its end.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -101,7 +101,7 @@ fn of_runs(runs: Runs) -> &'static str {
 fn of_next(next: &Next, feature: Feature) -> &'static str {
     match (next, feature) {
         (Next::RunsAlone, Feature::Once | Feature::Request) => "runs the body",
-        (Next::RunsAlone, _) => "runs as soon as no other body does",
+        (Next::RunsAlone, _) => "runs in its turn",
         (Next::RunsAfterTtl, _) => "waits for up to one TTL, because the release was lost",
         (Next::Overlaps, _) => "**runs the body at the same time**",
         (Next::Replays, Feature::Request) => "gets the stored response",

@@ -1,4 +1,4 @@
-//! The annotated handlers of actix from the page `docs/guide/handlers.md`.
+//! The annotated handlers of actix from `docs/guide/handlers.md` and `docs/guide/idempotency.md`.
 
 use std::{
     rc::Rc,

@@ -1,4 +1,4 @@
-//! The annotated handlers of axum from the page `docs/guide/handlers.md`.
+//! The annotated handlers of axum from `docs/guide/handlers.md` and `docs/guide/idempotency.md`.
 
 use std::sync::Arc;
 

@@ -12,7 +12,10 @@ const PROBLEM_TYPE: &str =
     r#""type":"https://github.com/tairlock/tairlock/blob/main/docs/guide/handlers.md#"#;
 
 /// Pages whose blocks of Rust are parts of other files, which are compiled there.
-const COMPILED_ELSEWHERE: [&str; 1] = ["guide/handlers.md"];
+const COMPILED_ELSEWHERE: [&str; 2] = ["guide/handlers.md", "guide/idempotency.md"];
+
+/// The folder whose blocks of Rust form one project, which `tests/packages` builds and runs.
+const TUTORIAL: &str = "tutorial/";
 
 /// The text outside of code: blocks are empty lines, and code in a line is left out.
 fn prose(text: &str) -> Vec<String> {
@@ -154,7 +157,8 @@ fn every_page_is_in_the_book_and_compiled() {
         assert!(!page.text.contains("```rust,ignore"), "{path} has Rust that is not compiled");
         let has_rust = page.text.contains("```rust");
         let is_compiled = compiled.contains(&format!("include_str!(\"{path}\")"))
-            || COMPILED_ELSEWHERE.contains(&path);
+            || COMPILED_ELSEWHERE.contains(&path)
+            || path.starts_with(TUTORIAL);
         assert!(!has_rust || is_compiled, "docs/lib.rs lacks {path}, whose Rust is not compiled");
     }
 }
