@@ -17,6 +17,7 @@ mod errors;
 mod executor;
 mod fairness;
 mod fences;
+mod hand_over;
 mod host_names;
 mod hosted;
 mod limits;
