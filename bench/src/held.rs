@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{interval, sleep};
 
 use crate::{
-    beside::Build,
+    process::Build,
     section::{Mode, Section},
     servers::{Kind, Servers, Usage, query},
     subjects::{Subject, bare},

@@ -1,9 +1,9 @@
 //! The benchmark of tairlock beside the bare commands and other lock libraries.
 
-mod beside;
 mod held;
 mod instructions;
 mod placement;
+mod process;
 mod relay;
 mod report;
 mod round;
@@ -12,12 +12,12 @@ mod section;
 mod servers;
 mod subjects;
 
-use std::{path::PathBuf, time::Duration};
+use std::{env, path::PathBuf, process::Command, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
-use beside::{Build, OtherCallers};
 use clap::Parser;
 use placement::Placement;
+use process::{Build, Process};
 use report::{Comparison, Measured, Report};
 use scenario::Scenario;
 use servers::Servers;
@@ -53,7 +53,7 @@ struct Arguments {
     /// The job of a process that this program has started.
     #[arg(long, hide = true)]
     hold: Option<String>,
-    /// The job of a process that runs the rounds of another revision.
+    /// The job of a process that runs the rounds of one subject.
     #[arg(long, hide = true)]
     serve: Option<String>,
     /// The job of a process between clients and a server.
@@ -74,7 +74,7 @@ fn main() -> Result<()> {
         return instructions::call(serde_json::from_str(job)?);
     }
     if let Some(job) = &arguments.serve {
-        return beside::serve(&serde_json::from_str(job)?);
+        return process::serve(&serde_json::from_str(job)?);
     }
     let beside = arguments.beside.is_some().then(Build::from_env).transpose()?;
     let beside = beside.as_ref();
@@ -93,8 +93,8 @@ fn main() -> Result<()> {
     let mut report = Report::new()?;
     for scenario in &scenarios {
         eprintln!("{}", scenario.title);
-        let (servers, runtime) = scenario.placement.enter(|| scenario.start_servers())?;
-        report.comparisons.push(runtime.block_on(compare(scenario, &servers, &arguments, beside))?);
+        let (servers, _) = scenario.placement.enter(|| scenario.start_servers())?;
+        report.comparisons.push(compare(scenario, &servers, &arguments, beside)?);
     }
     if matches(held::TITLE, &arguments.only) {
         let measure =
@@ -107,7 +107,7 @@ fn main() -> Result<()> {
     arguments.save.map_or(Ok(()), |folder| report.save(&folder))
 }
 
-async fn compare(
+fn compare(
     scenario: &Scenario,
     servers: &Servers,
     arguments: &Arguments,
@@ -117,13 +117,15 @@ async fn compare(
         (Duration::from_millis(arguments.millis) * scenario.stretch(), &servers.urls);
     let mut subjects = Vec::new();
     for &subject in &scenario.subjects {
-        let callers = round::Callers::connect(subject, scenario, urls).await?;
-        let job = beside::Job { title: scenario.title.clone(), subject, urls: urls.clone() };
-        let other = beside.filter(|_| subject.is_own());
-        let mut other = other.map(|build| OtherCallers::start(build, &job)).transpose()?;
-        // Opens the remaining connections, and loads scripts.
-        callers.run(time / 2).await.context(subject.name())?;
-        other.as_mut().map(|other| other.run(time / 2)).transpose()?;
+        let job = process::Job { title: scenario.title.clone(), subject, urls: urls.clone() };
+        let start = |program: Command| {
+            let mut process = Process::start(program, &job)?;
+            // Opens the remaining connections, and loads scripts.
+            process.run(time / 2).context(subject.name()).map(|_| process)
+        };
+        let callers = start(Command::new(env::current_exe()?))?;
+        let other =
+            beside.filter(|_| subject.is_own()).map(Build::command).map(start).transpose()?;
         subjects.push((
             callers,
             other,
@@ -132,7 +134,7 @@ async fn compare(
     }
     for _ in 0..arguments.rounds {
         for (callers, other, measured) in &mut subjects {
-            measured.rounds.push(callers.run(time).await.context(measured.subject.name())?);
+            measured.rounds.push(callers.run(time).context(measured.subject.name())?);
             measured.beside.extend(other.as_mut().map(|other| other.run(time)).transpose()?);
         }
     }

@@ -8,7 +8,7 @@ use std::{env, fs, path::Path, thread};
 use anyhow::Result;
 use serde::Serialize;
 
-use crate::{beside::Build, held::Held, round::Round, scenario::Scenario, subjects::Subject};
+use crate::{held::Held, process::Build, round::Round, scenario::Scenario, subjects::Subject};
 
 /// The figures of a run.
 #[derive(Serialize)]

@@ -1,5 +1,6 @@
-//! Another revision of tairlock as a subject. `bench/run` builds this program against it, and that build runs its rounds in
-//! a process of its own, on the same servers and cores.
+//! Each subject runs its rounds in a new process, so that none inherits the heap or the threads of an earlier scenario.
+//!
+//! That also lets another revision of tairlock take part: `bench/run` builds this program against it.
 
 use std::{
     env,
@@ -19,7 +20,7 @@ use crate::{
     subjects::Subject,
 };
 
-/// The other build. The name of its file is its version.
+/// The build of another revision. The name of its file is its version.
 pub(crate) struct Build(PathBuf);
 
 impl Build {
@@ -44,12 +45,11 @@ pub(crate) struct Job {
     pub(crate) urls: Vec<String>,
 }
 
-/// The callers of one subject in a process of the other build, which ends with this value.
-pub(crate) struct OtherCallers(Child);
+/// The callers of one subject in a process of their own, which ends with this value.
+pub(crate) struct Process(Child);
 
-impl OtherCallers {
-    pub(crate) fn start(build: &Build, job: &Job) -> Result<Self> {
-        let mut command = build.command();
+impl Process {
+    pub(crate) fn start(mut command: Command, job: &Job) -> Result<Self> {
         command.arg("--serve").arg(serde_json::to_string(job)?);
         Ok(Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?))
     }
@@ -58,12 +58,12 @@ impl OtherCallers {
         let (input, output) =
             self.0.stdin.as_mut().zip(self.0.stdout.as_mut()).context("no pipes")?;
         writeln!(input, "{}", serde_json::to_string(&time)?)?;
-        let line = BufReader::new(output).lines().next().context("the other build has failed")?;
+        let line = BufReader::new(output).lines().next().context("its process has failed")?;
         Ok(serde_json::from_str(&line?)?)
     }
 }
 
-impl Drop for OtherCallers {
+impl Drop for Process {
     fn drop(&mut self) {
         _ = self.0.kill().and_then(|()| self.0.wait());
     }
@@ -72,6 +72,7 @@ impl Drop for OtherCallers {
 /// Runs a round for each time that it reads, and prints its figures.
 pub(crate) fn serve(job: &Job) -> Result<()> {
     let scenario = scenario::by_title(&job.title)?;
+    tairlock_core::driver::redis::tls::choose_cryptography();
     // This process has inherited the clients' cores, and uses all of them.
     let ((), runtime) = Placement::TwoCores.enter(|| Ok(()))?;
     let callers = runtime.block_on(Callers::connect(job.subject, &scenario, &job.urls))?;
