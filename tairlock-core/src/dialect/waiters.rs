@@ -12,7 +12,7 @@ use crate::{
     op::{MAX_LISTED_WAITERS, QueuedWaiter, Response},
 };
 
-static SCRIPT: LuaScript = lua_script!("clock.lua", "waiter.lua", "list_waiters.lua");
+static SCRIPT: LuaScript = lua_script!("waiter.lua", "list_waiters.lua");
 static COUNT_SCRIPT: LuaScript = lua_script!("count_waiters.lua");
 
 /// Counts the waiters behind a proxy, which may send a plain `ZCARD` to a replica or to another shard.

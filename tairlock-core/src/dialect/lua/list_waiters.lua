@@ -5,6 +5,9 @@ local function main(limit)
   local count = redis.call('ZCARD', KEYS[2])
   -- In Lua 5.4, a quotient is a float, and a score may be one. Dragonfly would send them as doubles.
   local reply = {count - math.floor(#entries / 2)}
+  if count == 0 then return reply end
+  local time = redis.call('TIME')
+  local now = time[1] * 1000000 + time[2]
   local plain, with_permits = {now = now}, {now = now, has_permits = true}
   for i = 1, #entries, 2 do
     local token = entries[i]
