@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    placement::Placement,
+    placement::{Placement, runtime},
     round::Callers,
     scenario::{self, Scenario},
     subjects::Subject,
@@ -64,8 +64,8 @@ pub(crate) fn call(job: Job) -> Result<()> {
     let scenario = scenario::by_title(&job.title)?;
     let has_two_cores = Placement::CoreEach.is_possible();
     let placement = if has_two_cores { Placement::CoreEach } else { Placement::OneCore };
-    let (servers, runtime) = placement.enter(|| scenario.start_servers())?;
-    let round = runtime.block_on(async {
+    let servers = placement.enter(|| scenario.start_servers())?;
+    let round = runtime()?.block_on(async {
         Callers::connect(job.subject, &scenario, &servers.urls).await?.run(job.time).await
     })?;
     println!("{}", round.latencies.len());

@@ -64,8 +64,7 @@ struct Arguments {
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     if let Some(job) = &arguments.hold {
-        let ((), runtime) = Placement::TwoCores.enter(|| Ok(()))?;
-        return runtime.block_on(held::hold(serde_json::from_str(job)?));
+        return placement::runtime()?.block_on(held::hold(serde_json::from_str(job)?));
     }
     if let Some(job) = &arguments.relay {
         return relay::run(serde_json::from_str(job)?);
@@ -93,13 +92,13 @@ fn main() -> Result<()> {
     let mut report = Report::new()?;
     for scenario in &scenarios {
         eprintln!("{}", scenario.title);
-        let (servers, _) = scenario.placement.enter(|| scenario.start_servers())?;
+        let servers = scenario.placement.enter(|| scenario.start_servers())?;
         report.comparisons.push(compare(scenario, &servers, &arguments, beside)?);
     }
     if matches(held::TITLE, &arguments.only) {
         let measure =
             || held::measure(|subject| matches(subject.name(), &arguments.subject), beside);
-        (report.held, _) = Placement::TwoCores.enter(measure)?;
+        report.held = Placement::TwoCores.enter(measure)?;
     }
     let is_empty = report.comparisons.is_empty() && report.held.is_empty();
     ensure!(!is_empty, "no scenario matches; BENCHMARKS.md leads to their titles and subjects");
@@ -132,10 +131,17 @@ fn compare(
             Measured { subject, rounds: Vec::new(), beside: Vec::new() },
         ));
     }
-    for _ in 0..arguments.rounds {
-        for (callers, other, measured) in &mut subjects {
-            measured.rounds.push(callers.run(time).context(measured.subject.name())?);
-            measured.beside.extend(other.as_mut().map(|other| other.run(time)).transpose()?);
+    for round in 0..arguments.rounds {
+        for (callers, other, Measured { subject, rounds, beside }) in &mut subjects {
+            let mut builds = vec![(callers, rounds)];
+            builds.extend(other.as_mut().map(|other| (other, beside)));
+            // The first one finds the server as another library has left it, so the builds alternate in that place.
+            if round % 2 == 1 {
+                builds.reverse();
+            }
+            for (process, rounds) in builds {
+                rounds.push(process.run(time).context(subject.name())?);
+            }
         }
     }
     let measured: Vec<_> = subjects.into_iter().map(|(.., measured)| measured).collect();

@@ -30,9 +30,8 @@ impl Placement {
         self != Self::CoreEach || CORES.len() == 2
     }
 
-    /// Runs `start` on the servers' cores, which the processes that it starts inherit. Returns its result with the clients'
-    /// runtime.
-    pub(crate) fn enter<T>(self, start: impl FnOnce() -> Result<T>) -> Result<(T, Runtime)> {
+    /// Runs `start` on the servers' cores, which the processes that it starts inherit. This process then moves to the clients' cores.
+    pub(crate) fn enter<T>(self, start: impl FnOnce() -> Result<T>) -> Result<T> {
         let (clients, servers) = match self {
             Self::TwoCores => (&CORES[..], &CORES[..]),
             Self::OneCore => (&CORES[..1], &CORES[..1]),
@@ -41,10 +40,14 @@ impl Placement {
         pin(servers)?;
         let started = start()?;
         pin(clients)?;
-        let runtime =
-            Builder::new_multi_thread().worker_threads(clients.len()).enable_all().build();
-        Ok((started, runtime?))
+        Ok(started)
     }
+}
+
+/// Returns the runtime of the clients, with a worker thread for each core that this process has.
+pub(crate) fn runtime() -> Result<Runtime> {
+    let cores = sched_getaffinity(None)?.count() as usize;
+    Ok(Builder::new_multi_thread().worker_threads(cores).enable_all().build()?)
 }
 
 /// Moves all threads of this process to `cores`, also those that a library has started in an earlier scenario.

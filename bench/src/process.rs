@@ -14,7 +14,7 @@ use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    placement::Placement,
+    placement,
     round::{Callers, Round},
     scenario,
     subjects::Subject,
@@ -73,8 +73,7 @@ impl Drop for Process {
 pub(crate) fn serve(job: &Job) -> Result<()> {
     let scenario = scenario::by_title(&job.title)?;
     tairlock_core::driver::redis::tls::choose_cryptography();
-    // This process has inherited the clients' cores, and uses all of them.
-    let ((), runtime) = Placement::TwoCores.enter(|| Ok(()))?;
+    let runtime = placement::runtime()?;
     let callers = runtime.block_on(Callers::connect(job.subject, &scenario, &job.urls))?;
     for line in io::stdin().lines() {
         let round = runtime.block_on(callers.run(serde_json::from_str(&line?)?))?;
