@@ -212,12 +212,34 @@ fn waiter_without_hints_polls_in_the_queue() {
         let mut of = Enqueued::with_channel(&request(ttl, 60_000), None);
         assert!(of.run(at(0), at(1_000)).is_none());
         let times: Vec<_> = of.sent.iter().map(|(time, _)| *time).collect();
-        assert_eq!(times[..5], [1, 3, 7, 15, 31].map(at));
+        assert_eq!(
+            times[..3],
+            [1_000_000, 2_250_000, 3_812_500].map(|nanos| at(0) + Duration::from_nanos(nanos))
+        );
         let pauses = times.windows(2).map(|pair| pair[1].since(pair[0]));
         assert_eq!(pauses.max(), Some(ms(longest)));
         assert!(of.entries().iter().all(|entry| entry.channel.is_none()));
         of.leave("holder", at(1_000));
         assert!(matches!(of.run(at(1_000), at(1_100)), Some(AcquireOutcome::Granted(_))));
+    }
+}
+
+#[test]
+fn first_waiter_without_hints_is_late_by_a_quarter_of_its_wait_at_most() {
+    for hold in [4, 8, 16, 32, 64, 128, 256] {
+        let mut of = Enqueued::with_channel(&request(30_000, 60_000), None);
+        assert!(of.run(at(0), at(hold)).is_none());
+        of.leave("holder", at(hold));
+        let outcome = of.run(at(hold), at(hold + hold / 4 + 1));
+        assert!(matches!(outcome, Some(AcquireOutcome::Granted(_))), "after {hold} ms");
+    }
+}
+
+#[test]
+fn waiter_without_hints_doubles_its_pauses_behind_another() {
+    let mut of = Enqueued::with_channel(&request(30_000, 60_000), None);
+    for [now, next] in [[1, 2], [2, 4], [4, 8], [8, 16]] {
+        assert_eq!(run(&mut of.machine, at(now), |_| Ok(queued(1, None))).unwrap_err(), at(next));
     }
 }
 
