@@ -44,7 +44,9 @@ pub(crate) const LONG_WAIT: u64 = 2_000 * HANG_TIMEOUT.as_secs();
 
 /// Returns the commands that a waiter may have sent since `began`. It polls until its listener is open, however long that takes.
 fn few_since(began: Instant) -> usize {
-    10 * (1 + usize::try_from(began.elapsed().as_secs()).expect("a short time"))
+    /// The requests that the first waiter in a queue sends beyond those of any other, because its pauses grow more slowly.
+    const OF_FIRST_WAITER: usize = 11;
+    OF_FIRST_WAITER + 10 * (1 + usize::try_from(began.elapsed().as_secs()).expect("a short time"))
 }
 
 /// Sets a key for so long that only a deletion can end the hold.

@@ -175,7 +175,7 @@ impl QueueWaiter {
     pub(super) fn next_pause(&mut self) -> Duration {
         let pause = self.pause.min(self.longest_poll());
         // The lock stands idle for the rest of the first waiter's pause. A pause that doubles is as long as the whole wait so far,
-        // and the next waiter's pause grows meanwhile. Only one waiter of a lock is the first, so a crowd sends no more for this.
+        // and the next waiter's pause grows meanwhile. Only one waiter of a lock is the first, so this cost does not grow with a crowd.
         let is_next = matches!(self.place, Some((0, _)));
         self.pause = if is_next { pause + pause / 4 } else { pause * 2 };
         pause
