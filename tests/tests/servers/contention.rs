@@ -44,9 +44,7 @@ pub(crate) const LONG_WAIT: u64 = 2_000 * HANG_TIMEOUT.as_secs();
 
 /// Returns the commands that a waiter may have sent since `began`. It polls until its listener is open, however long that takes.
 fn few_since(began: Instant) -> usize {
-    /// The requests that the first waiter in a queue sends beyond those of any other, because its pauses grow more slowly.
-    const OF_FIRST_WAITER: usize = 11;
-    OF_FIRST_WAITER + 10 * (1 + usize::try_from(began.elapsed().as_secs()).expect("a short time"))
+    10 * (1 + usize::try_from(began.elapsed().as_secs()).expect("a short time"))
 }
 
 /// Sets a key for so long that only a deletion can end the hold.
@@ -317,6 +315,8 @@ fn poll_mode_opens_no_listener(driver: &dyn Driver) {
 /// rueidis#602: a hundred waiters, a bounded number of commands.
 fn local_waiters_cost_a_single_query(driver: &dyn Driver) {
     const WAITERS: usize = 100;
+    /// The requests that the first waiter in a queue sends beyond those of any other, because its pauses grow more slowly.
+    const OF_FIRST_WAITER: usize = 11;
     let server = Server::redis7().start().expect("a server");
     let proxy = Proxy::start(server.addr()).expect("a proxy");
     let client = patient_client_at(driver, proxy.url());
@@ -336,7 +336,7 @@ fn local_waiters_cost_a_single_query(driver: &dyn Driver) {
         await_tracked(&server, 1);
         let before = lock_commands(&proxy).len();
         assert!(
-            before <= few_since(began),
+            before <= few_since(began) + OF_FIRST_WAITER,
             "{before} commands of {WAITERS} waiters: {:?}",
             proxy.texts()
         );
