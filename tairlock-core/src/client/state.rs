@@ -160,6 +160,12 @@ mod tests {
     }
 
     #[test]
+    fn acquires_of_one_client_get_other_seeds_for_their_pauses() {
+        let client = ClientState::new(ClientOptions::default(), 7);
+        assert_ne!(client.counted_seed(), client.counted_seed());
+    }
+
+    #[test]
     fn forked_process_gets_a_closed_client_and_other_tokens() {
         let client = ClientState::new(ClientOptions::default(), 0);
         // A store of random bytes would be filled by now.

@@ -27,7 +27,15 @@ for_each_driver!(
 
 fn one_caller_without_a_wait_wins_free_keys(driver: &dyn Driver) {
     let cluster = cluster_of(Server::redis7);
-    let clients = [(); 4].map(|()| crate::patient(driver, Endpoint::Cluster(cluster.urls())));
+    // Two clients are given one node, and learn of the cluster by a redirect.
+    let clients = [false, false, true, true].map(|is_redirected| {
+        if !is_redirected {
+            return crate::patient(driver, Endpoint::Cluster(cluster.urls()));
+        }
+        let client = crate::patient(driver, Endpoint::Url(cluster.urls().remove(0)));
+        client.inspect(key_at(&cluster, 1).as_bytes()).expect("a key of another node");
+        client
+    });
     let (tags, barrier) = ([0, 1, 2].map(|at| key_at(&cluster, at)), std::sync::Barrier::new(4));
     for round in 0..50 {
         let locks =

@@ -28,6 +28,15 @@ async fn other_arguments_are_an_error_if_both_calls_have_a_fingerprint() {
 }
 
 #[tokio::test]
+async fn record_names_the_function_that_ran() {
+    let client = TestStore::new().client();
+    charge(&client, "1", 30, "EUR".into()).await.unwrap();
+    let status = client.once("order:1").status::<u32>().await.unwrap();
+    let OnceStatus::Done { run, .. } = status else { panic!("{status:?}") };
+    assert!(run.name().is_some_and(|name| name.ends_with("charge")), "{run:?}");
+}
+
+#[tokio::test]
 async fn mistakes_are_logged_once() {
     #[run_once(key = "order:{id}", using = client)]
     async fn refund(client: &Client, id: u32) -> Outcome {
