@@ -31,7 +31,7 @@ async fn other_arguments_are_an_error_if_both_calls_have_a_fingerprint() {
 async fn record_names_the_function_that_ran() {
     let client = TestStore::new().client();
     charge(&client, "1", 30, "EUR".into()).await.unwrap();
-    let status = client.once("order:1").status::<u32>().await.unwrap();
+    let status: OnceStatus<u32> = client.once("order:1").status().await.unwrap();
     let OnceStatus::Done { run, .. } = status else { panic!("{status:?}") };
     assert!(run.name().is_some_and(|name| name.ends_with("charge")), "{run:?}");
 }
