@@ -43,8 +43,8 @@ impl Display for Report {
             self.command, self.machine
         )?;
         if f.alternate() {
-            let method = "[The method](../../BENCHMARKS.md#method)";
-            writeln!(f, "{method} explains the subjects and the columns.")?;
+            let page = "[The benchmark's page](../../bench/README.md)";
+            writeln!(f, "{page} explains the subjects and the columns.")?;
         }
         self.comparisons.iter().try_for_each(|comparison| comparison.fmt(f))?;
         if !self.held.is_empty() {

@@ -100,7 +100,8 @@ impl OwnScripts {
     fn operations(&self, key: &str, mode: Mode) -> Result<[Op; 2]> {
         let Queue { channel, ttl, .. } = &self.queue;
         let permits = (mode == Mode::Permit).then(|| Permits::of_semaphore(PERMITS, 1));
-        let (key, token) = (Key::new(key)?, Token::from_bytes(channel).for_permits(permits));
+        #[allow(deprecated, reason = "`--beside` builds this against releases with only this name")]
+        let (key, token) = (Key::new(key)?, Token::from_bytes(channel).with_permits(permits));
         let channel = PubSubChannel { name: channel.as_bytes().into(), is_sharded: false };
         let entry = QueueEntry::without_queue(&key, &token, Ttl::new(*ttl)?, None);
         let entry = QueueEntry { mode: EnterMode::Join(None), channel: Some(channel), ..entry };
