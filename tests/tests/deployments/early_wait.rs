@@ -26,6 +26,8 @@ for_either_driver!(
     redirected_write_waits_on_its_new_node,
     replica_beyond_the_count_must_acknowledge_too,
     lagging_replica_stops_early_waits_until_it_is_back,
+    conflict_with_a_follow_up_stops_early_waits_too,
+    short_wait_has_no_time_for_an_early_one,
     proxy_gets_a_separate_wait,
 );
 
@@ -184,6 +186,28 @@ fn lagging_replica_stops_early_waits_until_it_is_back(driver: &dyn Driver) {
             pair.assert_early_waits(1);
         }
     }
+}
+
+fn conflict_with_a_follow_up_stops_early_waits_too(driver: &dyn Driver) {
+    let pair = Pair::start(driver, || tair(Server::redis7()));
+    let unconfirmed = crate::patient(driver, Endpoint::Url(pair.servers.primary().url()));
+    unconfirmed.value(&ValueOptions::new("v")).create(b"1").expect("a value");
+    pair.stall();
+    let mut primary = pair.servers.primary().cli();
+    cmd("CLIENT").arg(&["KILL", "TYPE", "replica"]).exec(&mut primary).expect("no replica");
+    for _ in 0..3 {
+        let created = pair.client.value(&ValueOptions::new("v")).create(b"2");
+        assert!(matches!(created, Err(Error::Conflict { .. })), "{created:?}");
+    }
+    pair.assert_early_waits(1);
+}
+
+/// The wait is only 99 ms longer than a quarter of the reply's timeout, which is a third of the TTL.
+fn short_wait_has_no_time_for_an_early_one(driver: &dyn Driver) {
+    let pair = Pair::start(driver, Server::redis7);
+    pair.stall();
+    assert_not_replicated(&*pair.client, &lock("k").ttl(24_000).wait(2_099));
+    pair.assert_early_waits(0);
 }
 
 fn proxy_gets_a_separate_wait(driver: &dyn Driver) {

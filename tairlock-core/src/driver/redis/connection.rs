@@ -70,6 +70,13 @@ pub struct RedisConnection {
     subscriber: Option<InvalidationSubscriber>,
 }
 
+/// The replies to the commands that followed a group of operations in their first pipeline.
+pub(super) struct Trailing {
+    pub(super) replies: Vec<Reply>,
+    /// Whether no operation has sent a further command afterwards.
+    pub(super) follows_all: bool,
+}
+
 /// Opening.
 impl RedisConnection {
     pub(super) fn new(
@@ -403,16 +410,13 @@ impl RedisConnection {
     }
 
     /// As [`exchange_all`](Self::exchange_all), with `trailer` at the end of the first pipeline.
-    /// Returns its replies too, but only if it has run behind every command of `ops`.
-    ///
-    /// Otherwise: a write gets `NOSCRIPT`, the `WAIT` behind it has nothing to wait for, the write
-    /// is sent again with its script, and replicas that lack it have confirmed it.
+    /// Returns its replies too.
     pub(super) async fn exchange_before(
         &self,
         ops: &[(&Op, bool)],
         mut trailer: Batch,
         timeout: Duration,
-    ) -> (Vec<Result<Response, BackendError>>, Option<Vec<Reply>>) {
+    ) -> (Vec<Result<Response, BackendError>>, Option<Trailing>) {
         let mut trailing = None;
         let begin = |&(op, ask): &(&Op, bool)| self.begin(op, ask, timeout);
         let mut open: Vec<_> = ops.iter().map(begin).enumerate().collect();
@@ -435,8 +439,9 @@ impl RedisConnection {
                         false
                     });
                     // After an unexpected reply, which closes the connection, these may be others.
-                    if has_trailer && open.is_empty() && !self.is_broken() {
-                        trailing = Some(replies.collect());
+                    if has_trailer && !self.is_broken() {
+                        let follows_all = open.is_empty();
+                        trailing = Some(Trailing { replies: replies.collect(), follows_all });
                     }
                 }
                 Err(error) => {

@@ -8,10 +8,10 @@ use std::{
     time::Duration,
 };
 
-use super::connection::RedisConnection;
+use super::connection::{RedisConnection, Trailing};
 use crate::{
     BackendError, Confirm,
-    dialect::{self, Batch, Reply},
+    dialect::{self, Batch},
     driver::{backend::Connection, lock},
     error::shortfall::Shortfall,
     op::Response,
@@ -90,7 +90,7 @@ impl Replicas {
         &self,
         connection: &RedisConnection,
         EarlyWait { confirm, witness }: EarlyWait,
-        replies: &[Reply],
+        Trailing { replies, follows_all }: &Trailing,
     ) -> Option<Response> {
         let all = confirm.required();
         let acked = dialect::parse_acks(replies).unwrap_or_default();
@@ -101,6 +101,11 @@ impl Replicas {
             self.set_lagging(true);
             return None;
         };
+        // Otherwise: a write gets `NOSCRIPT`, the `WAIT` behind it has nothing to wait for, the write
+        // is sent again with its script, and replicas that lack it have confirmed it.
+        if !follows_all {
+            return None;
+        }
         if listed.is_some() {
             *lock(&self.last_required) = Some(required);
         }

@@ -51,7 +51,7 @@ use super::{
 };
 use crate::{
     BackendError, BackendErrorKind, Confirm, FenceRetention, Token,
-    op::{EnterMode, MemberSet, Op, QueueEntry, Response, WaiterId},
+    op::{EnterMode, MemberSet, Op, QueueEntry, Response, WAIT_OVERRUN, WaiterId},
     options::LockOptions,
     proto::callers::{Keys, LeaseTerms, LeaseTransfer, LineOutcome, NextStep, Ticket, Turn},
     time::Timestamp,
@@ -363,7 +363,8 @@ impl Acquire {
 
     fn send_attempt(&mut self, now: Timestamp) -> Option<AcquireStep> {
         let op = self.attempt_op(now).confirmed(self.request.terms.confirm, self.limits.timeout());
-        let op = op.urgent(now + self.limits.timeout() / 4 >= self.limits.deadline());
+        let margin = self.limits.timeout() / 4 + WAIT_OVERRUN;
+        let op = op.urgent(now + margin >= self.limits.deadline());
         let timeout = self.limits.attempt_timeout(&op, now);
         self.record_step(now + timeout, Some(Channel::Command), now).then(|| {
             let id = self.next_id();
