@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tairlock::Client;
 use tokio::time::Instant;
 
-/// The delay of a late booking, which is twelve times the TTL of a payment's lock.
+/// The delay of a late booking, which is four times the TTL of a payment's lock.
 const LATE: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -22,15 +22,19 @@ pub(super) enum ShopError {
     Declined,
     #[error("the bank did not reply")]
     BankTimeout,
+    #[error("the warehouse is down")]
+    Warehouse,
     #[error(transparent)]
     Tairlock(#[from] tairlock::Error),
 }
 
-/// What the bank knows of an order.
+/// What the bank and the warehouse know of an order.
 #[derive(Default)]
 pub(super) struct Account {
     calls: u32,
     questions: u32,
+    fulfilments: u32,
+    pub(super) is_fulfilled: bool,
     /// The time from which each charge is in the books.
     pub(super) charges: Vec<Instant>,
 }
@@ -80,6 +84,20 @@ impl Shop {
         });
         pass(self.latency).await;
         answer
+    }
+
+    /// The first request for some orders fails or hangs.
+    pub(super) async fn fulfil(&self, id: u64) -> Result<(), ShopError> {
+        let requests = self.with_account(id, |account| {
+            account.fulfilments += 1;
+            account.fulfilments
+        });
+        match (requests, id % 5) {
+            (1, 0 | 4) if id < 20 => std::future::pending().await,
+            (1, 0 | 4) => return Err(ShopError::Warehouse),
+            _ => self.with_account(id, |account| account.is_fulfilled = true),
+        }
+        Ok(())
     }
 
     pub(super) fn with_account<T>(&self, id: u64, look: impl FnOnce(&mut Account) -> T) -> T {

@@ -37,7 +37,7 @@ const AGE: Duration = Duration::from_secs(600);
 struct Damage {
     charged_twice: u64,
     unknown: u64,
-    /// The record says the opposite of the bank's books.
+    /// The record says the opposite of the bank's books, or of the warehouse's.
     misrecorded: u64,
     /// The customer has kept trying, and has no receipt.
     unserved: usize,
@@ -49,7 +49,7 @@ fn routes(shop: &Shop, has_layer: bool) -> Router {
     let pay = async move |Path(id): Path<u64>| match shop.pay(id, 1200, "visa".to_owned()).await {
         Ok(_) => StatusCode::OK.into_response(),
         // The customer tries again under the same key, so the layer must not store this.
-        Err(ShopError::Declined | ShopError::BankTimeout) => {
+        Err(ShopError::Declined | ShopError::BankTimeout | ShopError::Warehouse) => {
             StatusCode::BAD_GATEWAY.into_response()
         }
         Err(ShopError::Tairlock(error)) => LockRejection::from(error).into_response(),
@@ -133,7 +133,8 @@ async fn drill(settle_after: Duration, has_layer: bool, sweeps: usize) -> Damage
 async fn audit(shop: &Shop) -> Damage {
     let (mut damage, requests) = (Damage::default(), Idempotency::new(shop.client.clone()));
     for id in 0..ORDERS {
-        let charges = shop.with_account(id, |account| account.charges.len());
+        let (charges, is_fulfilled) =
+            shop.with_account(id, |account| (account.charges.len(), account.is_fulfilled));
         let payment = shop.client.once::<Receipt>(format!("payment:{id}")).status().await;
         let request = requests.status(Some("checkout/ada"), &id.to_string()).await;
         damage.charged_twice += u64::from(charges > 1);
@@ -141,8 +142,9 @@ async fn audit(shop: &Shop) -> Damage {
             (OnceStatus::Unknown { .. }, _) | (_, RequestStatus::Unknown { .. }) => {
                 damage.unknown += 1
             }
-            (OnceStatus::Done { result, .. }, _) if result.0 == id && charges > 0 => {}
-            (OnceStatus::Missing, RequestStatus::Missing) if charges == 0 => {}
+            (OnceStatus::Done { result, .. }, _)
+                if result.0 == id && charges > 0 && is_fulfilled => {}
+            (OnceStatus::Missing, RequestStatus::Missing) if charges == 0 && !is_fulfilled => {}
             _ => damage.misrecorded += 1,
         }
     }

@@ -14,6 +14,7 @@ impl Shop {
         using = self.client,
         fingerprint = "{cents}",
         keep = "7d",
+        ttl = "30s",
         wait = "10s",
         rerun_unknown_after = self.settle_after,
         on_cancel = finish_on_clone,
@@ -33,7 +34,12 @@ impl Shop {
             }
             charged
         };
-        timeout(Duration::from_secs(8), payment).await.unwrap_or(Err(ShopError::BankTimeout))
+        let sale = async {
+            let receipt = payment.await?;
+            self.fulfil(id).await?; // Also in a rerun: the earlier run may have ended here.
+            Ok(receipt)
+        };
+        timeout(Duration::from_secs(8), sale).await.unwrap_or(Err(ShopError::BankTimeout))
     }
 }
 
@@ -53,9 +59,11 @@ impl Shop {
 
     async fn settle(&self, payment: &UnknownRun<Receipt>) -> anyhow::Result<bool> {
         let id = str::from_utf8(payment.key())?.trim_start_matches("payment:").parse()?;
-        Ok(match timeout(Duration::from_secs(8), self.ask_bank(id)).await?? {
-            Some(receipt) => payment.resolve(&receipt).await?,
-            None => payment.forget().await?,
-        })
+        let Some(receipt) = timeout(Duration::from_secs(8), self.ask_bank(id)).await?? else {
+            return Ok(payment.forget().await?);
+        };
+        // Once the receipt is stored, nobody else will fulfil the order.
+        timeout(Duration::from_secs(8), self.fulfil(id)).await??;
+        Ok(payment.resolve(&receipt).await?)
     }
 }
