@@ -44,9 +44,6 @@ mod guide_hosted_servers {}
 #[doc = include_str!("guide/locks.md")]
 mod guide_locks {}
 
-#[doc = include_str!("guide/once.md")]
-mod guide_once {}
-
 #[doc = include_str!("guide/semaphores.md")]
 mod guide_semaphores {}
 

@@ -305,3 +305,19 @@ fn command_runs_again_only_when_the_unknown_run_is_old() {
     assert!(young.code == Some(122) && young.stderr.contains("is 1h old"), "{young:?}");
     assert_eq!(run("old").stdout, "ran\n");
 }
+
+#[test]
+fn result_of_the_wrong_type_is_corrected_as_the_manual_says() {
+    let (server, cli) = server();
+    let code = |arguments: &[&str]| cli.output(arguments).code;
+    assert!(pay(&server, "p").is_err());
+    assert_eq!(code(&["resolve", "p", "7"]), Some(0));
+    assert!(matches!(pay(&server, "p"), Err(Error::Decode { .. })));
+
+    assert_eq!(code(&["forget", "p"]), Some(0));
+    assert_eq!(code(&["run", "--once", "--unknown-codes", "1", "p", "--", "false"]), Some(1));
+    let shown = cli.output(&["inspect", "p", "--json"]).json();
+    let run = shown[0]["once"]["run"].as_str().expect("an id");
+    assert_eq!(code(&["resolve", "--keep", "7d", "p", "\"receipt 7\"", "--run", run]), Some(0));
+    assert_eq!(pay(&server, "p").expect("the receipt"), "receipt 7");
+}

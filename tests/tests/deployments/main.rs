@@ -18,6 +18,7 @@ mod health;
 #[cfg(feature = "tls")]
 mod pem;
 mod plain_url;
+mod procedures;
 mod queue;
 mod quorum;
 mod quorum_faults;

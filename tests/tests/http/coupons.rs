@@ -197,6 +197,16 @@ async fn actix_handler_that_finishes_redeems_each_coupon_once() {
         shop.0.by_extractor(lock.into_lock(), path.into_inner()).await?;
         Ok(String::new())
     }
+    async fn not_send(
+        shop: web::ThinData<Shop>,
+        id: web::Path<u64>,
+        lock: Locked<ItemNoWait>,
+    ) -> Result<String, LockRejection> {
+        let id = std::rc::Rc::new(*id);
+        let work = async move { shop.table.redeem(*id).await };
+        actix_web::rt::spawn(lock.into_lock().run(work)).await.expect("no panic")?;
+        Ok(String::new())
+    }
     let shop = Shop::new();
     let served = shop.clone();
     let app = move || {
@@ -207,6 +217,7 @@ async fn actix_handler_that_finishes_redeems_each_coupon_once() {
             .wrap_fn(move |request, inner| shop.clone().watch(inner.call(request)))
             .route("/attribute/{form}/{id}", web::post().to(attribute))
             .route("/extractor/{form}/{id}", web::post().to(extractor))
+            .route("/not-send/{id}", web::post().to(not_send))
     };
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let addr = listener.local_addr().expect("an address");
@@ -215,5 +226,6 @@ async fn actix_handler_that_finishes_redeems_each_coupon_once() {
     let handle = server.handle();
     actix_web::rt::spawn(server);
     shop.assert_only_finish_is_safe(addr, &["attribute", "extractor"]).await;
+    assert_eq!(shop.rows(addr, "not-send").await, 20);
     handle.stop(false).await;
 }

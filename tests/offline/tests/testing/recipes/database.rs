@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
+use tokio::sync::OwnedMutexGuard;
 
 use super::pass;
 
@@ -18,10 +19,13 @@ pub(super) struct Database(Arc<Mutex<State>>);
 
 #[derive(Default)]
 pub(super) struct State {
-    pub(super) balances: HashMap<u64, u64>,
+    balances: HashMap<String, u64>,
+    row_locks: HashMap<String, Arc<tokio::sync::Mutex<()>>>,
+    deposits: Vec<u64>,
     pub(super) orders: Vec<u64>,
     pub(super) fails_next_insert: bool,
     pub(super) loses_next_reply_to_commit: bool,
+    pub(super) next_commit_takes: Option<Duration>,
 }
 
 impl Database {
@@ -29,34 +33,58 @@ impl Database {
         self.0.lock().unwrap()
     }
 
-    pub(super) async fn begin(&self) -> Result<Transaction> {
-        pass(QUERY).await;
-        Ok(Transaction { db: self.clone(), balances: HashMap::new(), orders: Vec::new() })
+    pub(super) fn balance(&self, id: impl ToString) -> u64 {
+        self.state().balances.get(&id.to_string()).copied().unwrap_or(0)
     }
 
-    /// A statement that hangs.
-    pub(super) async fn settle(&self, _id: &str) -> Result<()> {
-        std::future::pending().await
+    pub(super) async fn begin(&self) -> Result<Transaction> {
+        pass(QUERY).await;
+        Ok(Transaction { db: self.clone(), ..Transaction::default() })
     }
 }
 
-/// It reads what is committed, and a drop rolls it back.
+/// It reads what is committed, keeps the rows that it writes locked, and is rolled back by a drop.
+#[derive(Default)]
 pub(super) struct Transaction {
     db: Database,
-    balances: HashMap<u64, u64>,
+    balances: HashMap<String, u64>,
+    row_locks: HashMap<String, OwnedMutexGuard<()>>,
+    deposits: Vec<u64>,
     orders: Vec<u64>,
 }
 
 impl Transaction {
-    pub(super) async fn balance(&self, id: u64) -> Result<u64> {
+    pub(super) async fn balance(&self, id: impl ToString) -> Result<u64> {
         pass(QUERY).await;
-        Ok(self.db.state().balances.get(&id).copied().unwrap_or(0))
+        Ok(self.db.balance(id))
     }
 
-    pub(super) async fn set_balance(&mut self, id: u64, cents: u64) -> Result<()> {
+    pub(super) async fn balance_for_update(&mut self, id: impl ToString) -> Result<u64> {
+        self.lock_row(id.to_string()).await;
+        self.balance(id).await
+    }
+
+    pub(super) async fn set_balance(&mut self, id: impl ToString, cents: u64) -> Result<()> {
         pass(QUERY).await;
-        self.balances.insert(id, cents);
+        self.lock_row(id.to_string()).await;
+        self.balances.insert(id.to_string(), cents);
         Ok(())
+    }
+
+    async fn lock_row(&mut self, id: String) {
+        if self.row_locks.contains_key(&id) {
+            return;
+        }
+        let row = Arc::clone(self.db.state().row_locks.entry(id.clone()).or_default());
+        self.row_locks.insert(id, row.lock_owned().await);
+    }
+
+    /// Returns the number of rows that were inserted.
+    pub(super) async fn insert_deposit(&mut self, payment: u64) -> Result<u64> {
+        pass(QUERY).await;
+        let is_new = !self.db.state().deposits.contains(&payment);
+        self.deposits.extend(is_new.then_some(payment));
+        Ok(is_new.into())
     }
 
     pub(super) async fn insert_order(&mut self, id: u64) -> Result<()> {
@@ -67,10 +95,13 @@ impl Transaction {
     }
 
     pub(super) async fn commit(self) -> Result<()> {
+        let time = self.db.state().next_commit_takes.take().unwrap_or(COMMIT);
         let on_the_server = tokio::spawn(async move {
-            pass(COMMIT).await;
+            let _until_committed = self.row_locks;
+            pass(time).await;
             let mut state = self.db.state();
             state.balances.extend(self.balances);
+            state.deposits.extend(self.deposits);
             state.orders.extend(self.orders);
             ensure!(!std::mem::take(&mut state.loses_next_reply_to_commit), "connection reset");
             Ok(())

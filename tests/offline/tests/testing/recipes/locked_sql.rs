@@ -1,4 +1,4 @@
-//! A lock around SQL, from `docs/guide/databases.md` and `docs/guide/migration.md`.
+//! A lock around SQL, from `docs/guide/databases.md`.
 
 use anyhow::Result;
 use tairlock::{
@@ -11,13 +11,16 @@ use super::{
     database::{COMMIT, Database, Transaction},
     pass,
 };
-use crate::secs;
 
 #[distributed_lock(key = "account:{id}", wait = "10s", on_cancel = finish)]
-async fn deposit(db: Database, id: u64, cents: u64) -> Result<()> {
+async fn deposit(db: Database, id: u64, payment: u64, cents: u64) -> Result<()> {
     let mut transaction = db.begin().await?;
-    let balance = transaction.balance(id).await?;
-    transaction.set_balance(id, balance + cents).await?;
+    // SELECT balance FROM account WHERE id = $1 FOR UPDATE
+    let balance = transaction.balance_for_update(id).await?;
+    // INSERT INTO deposit (payment) VALUES ($1) ON CONFLICT (payment) DO NOTHING
+    if transaction.insert_deposit(payment).await? == 1 {
+        transaction.set_balance(id, balance + cents).await?;
+    }
     transaction.commit().await
 }
 
@@ -33,8 +36,9 @@ async fn deposit_and_commit_later(db: &Database, id: u64, cents: u64) -> Result<
     transaction.commit().await
 }
 
+/// This relies on the distributed lock alone.
 #[distributed_lock(key = "account:{id}", on_cancel = drop)]
-async fn deposit_until_dropped(db: &Database, id: u64, cents: u64) -> Result<()> {
+async fn plain_deposit(db: &Database, id: u64, cents: u64) -> Result<()> {
     deposit_and_commit_later(db, id, cents).await
 }
 
@@ -42,9 +46,9 @@ async fn deposit_until_dropped(db: &Database, id: u64, cents: u64) -> Result<()>
 async fn commit_inside_the_body_loses_no_deposit() -> Result<()> {
     let (store, db) = (TestStore::with_tokio_time(), Database::default());
     let _default = set_default(store.client());
-    tokio::try_join!(deposit(db.clone(), 1, 5), deposit(db.clone(), 1, 5))?;
+    tokio::try_join!(deposit(db.clone(), 1, 1, 5), plain_deposit(&db, 1, 5))?;
     tokio::try_join!(deposit_and_commit_later(&db, 2, 5), deposit_and_commit_later(&db, 2, 5))?;
-    assert_eq!(db.state().balances, [(1, 10), (2, 5)].into());
+    assert_eq!((db.balance(1), db.balance(2)), (10, 5));
     Ok(())
 }
 
@@ -52,55 +56,37 @@ async fn commit_inside_the_body_loses_no_deposit() -> Result<()> {
 async fn hang_up_during_the_commit_loses_no_deposit() -> Result<()> {
     let (store, db) = (TestStore::with_tokio_time(), Database::default());
     let _default = set_default(store.client());
-    timeout(COMMIT / 4, deposit(db.clone(), 1, 5)).await.unwrap_err();
-    deposit(db.clone(), 1, 5).await?;
-    timeout(COMMIT / 4, deposit_until_dropped(&db, 2, 5)).await.unwrap_err();
-    deposit(db.clone(), 2, 5).await?;
-    assert_eq!(db.state().balances, [(1, 10), (2, 5)].into());
+    timeout(COMMIT / 4, deposit(db.clone(), 1, 1, 5)).await.unwrap_err();
+    plain_deposit(&db, 1, 5).await?;
+    timeout(COMMIT / 4, plain_deposit(&db, 2, 5)).await.unwrap_err();
+    plain_deposit(&db, 2, 5).await?;
+    assert_eq!((db.balance(1), db.balance(2)), (10, 5));
     Ok(())
 }
 
-#[distributed_lock(key = "order:{id:raw}", ttl = 5, max_hold = 5, wait = 0, on_cancel = finish)]
-async fn settle(db: Database, id: String) -> Result<()> {
-    db.settle(&id).await
-}
-
-#[distributed_lock(key = "order:{id}", ttl = 5, wait = 0)]
-async fn settle_without_bound(db: Database, id: String) -> Result<()> {
-    db.settle(&id).await
-}
-
 #[tokio::test(start_paused = true)]
-async fn translated_set_nx_keeps_its_key_and_its_bound() -> Result<()> {
+async fn lease_that_ends_during_the_commit_loses_and_doubles_no_deposit() -> Result<()> {
     let (store, db) = (TestStore::with_tokio_time(), Database::default());
     let _default = set_default(store.client());
-    let bounded = tokio::spawn(settle(db.clone(), "eu:1".to_owned()));
-    let _unbounded = tokio::spawn(settle_without_bound(db.clone(), "eu:2".to_owned()));
-    pass(secs(4)).await;
-    store.assert_held("order:eu:1");
-    let second = settle(db, "eu:1".to_owned()).await.unwrap_err();
-    assert!(matches!(second.downcast()?, Error::Busy { .. }));
-
-    pass(secs(2)).await;
-    store.assert_released("order:eu:1");
-    store.assert_held("order:eu%3A2");
-    let error = bounded.await?.unwrap_err().downcast()?;
-    assert!(matches!(error, Error::Lost { reason: LossReason::MaxHold, .. }), "{error}");
+    let late = [1, 2].map(|id| tokio::spawn(deposit(db.clone(), id, id, 5)));
+    pass(COMMIT / 4).await;
+    for (call, key) in late.into_iter().zip(["account:1", "account:2"]) {
+        store.lose(key, LossReason::KeyMissing);
+        assert!(call.await?.unwrap_err().downcast::<Error>()?.is_lost());
+    }
+    tokio::try_join!(deposit(db.clone(), 1, 3, 5), plain_deposit(&db, 2, 5))?;
+    deposit(db.clone(), 1, 1, 5).await?;
+    assert_eq!((db.balance(1), db.balance(2)), (10, 5));
     Ok(())
 }
 
 #[tokio::test(start_paused = true)]
-async fn key_that_is_never_deleted_admits_one_call_a_period() -> Result<()> {
-    #[distributed_lock(key = "warned", on_busy = skip, min_hold = "5m")]
-    async fn warn() -> Result<Option<()>> {
-        Ok(Some(()))
-    }
-
-    let store = TestStore::with_tokio_time();
+async fn retry_of_a_commit_without_a_reply_deposits_nothing() -> Result<()> {
+    let (store, db) = (TestStore::with_tokio_time(), Database::default());
     let _default = set_default(store.client());
-    for (pause, expected) in [(0, Some(())), (299, None), (2, Some(()))] {
-        pass(secs(pause)).await;
-        assert_eq!(warn().await?, expected);
-    }
+    db.state().loses_next_reply_to_commit = true;
+    deposit(db.clone(), 1, 1, 5).await.unwrap_err();
+    deposit(db.clone(), 1, 1, 5).await?;
+    assert_eq!(db.balance(1), 5);
     Ok(())
 }

@@ -3,8 +3,11 @@
 
 mod consumer;
 mod database;
+mod guards;
 mod locked_sql;
+mod migration;
 mod readme;
+mod schedule;
 mod values;
 
 use std::time::Duration;

@@ -86,3 +86,50 @@ async fn type_reads_older_values_and_keeps_newer_fields() -> anyhow::Result<()> 
     assert_eq!(stored.read().await?.unwrap().value, json!({"cents": 3, "is_frozen": false}));
     Ok(())
 }
+
+#[tokio::test]
+async fn unknown_fields_have_the_stated_limits() -> anyhow::Result<()> {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Renamed {
+        #[serde(alias = "is_frozen")]
+        is_blocked: bool,
+    }
+
+    let client = tairlock::Client::in_memory();
+    let stored = client.versioned::<String>("account").text();
+    let account = client.versioned::<Account>("account");
+    let first = r#"{"cents":1,"is_blocked":true,"large":25000000000000000001}"#.to_owned();
+    stored.create(&first).await?;
+    account.update(|it| anyhow::Ok(std::mem::take(&mut it.is_frozen))).await?;
+    assert_eq!(stored.read().await?.unwrap().value, first, "a default counts as unchanged");
+
+    let seen = account.read().await?.unwrap();
+    account.compare_and_set(&seen.value, seen.version).await?;
+    let text = stored.read().await?.unwrap().value;
+    assert!(text.contains(r#""is_frozen":false"#) && text.contains(r#""large":2.5e"#), "{text}");
+    let renamed = client.versioned::<Renamed>("account").read().await;
+    assert!(matches!(renamed, Err(Error::Decode { .. })), "{renamed:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn strict_type_and_stale_etag_change_nothing() -> anyhow::Result<()> {
+    #[derive(Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Strict {
+        cents: u64,
+    }
+
+    let client = tairlock::Client::in_memory();
+    let stored = client.versioned::<serde_json::Value>("account");
+    stored.create(&json!({"cents": 1, "limit": 9})).await?;
+    let etag = format!("\"{}\"", stored.read().await?.unwrap().version);
+    let strict = client.versioned::<Strict>("account");
+    let updated = strict.update(|it| Ok::<_, Error>(std::mem::take(&mut it.cents))).await;
+    assert!(matches!(updated, Err(Error::Decode { .. })));
+
+    let version = etag.trim_matches('"').parse()?;
+    stored.compare_and_set(&json!(1), version).await?;
+    assert!(stored.compare_and_set(&json!(2), version).await.unwrap_err().is_conflict());
+    Ok(())
+}

@@ -1,0 +1,102 @@
+//! What the manual tells operators to do, each against the fault that it handles.
+
+use std::time::Duration;
+
+use redis::{Value, cmd};
+use tairlock_sync::{Client, Confirm};
+use tairlock_tests::{
+    HANG_TIMEOUT, Server,
+    deployment::{Replicated, Sentinels},
+    real_time::wait_until,
+};
+
+use crate::connected;
+
+const TTL: Duration = Duration::from_secs(600);
+
+fn await_promotion(replicas: &[Server]) -> &Server {
+    let is_primary = |server: &&Server| {
+        cmd("INFO").query::<String>(&mut server.cli()).is_ok_and(|it| it.contains("role:master"))
+    };
+    let mut promoted = None;
+    wait_until("a promotion", || {
+        promoted = replicas.iter().find(is_primary);
+        promoted.is_some()
+    });
+    promoted.expect("a primary")
+}
+
+#[test]
+fn pause_before_a_planned_failover_loses_no_release() -> anyhow::Result<()> {
+    let deployment = connected::deployment();
+    let client = Client::builder().sentinel(deployment.name(), deployment.urls()).build_lazy()?;
+    let confirm = Confirm::connected_of(2).timeout(HANG_TIMEOUT);
+    let guard = client.lock("k").confirm(confirm).ttl(TTL).wait(HANG_TIMEOUT).acquire()?;
+
+    // On a busy machine, a failover can outlast the manual's 2.5 s.
+    let servers = deployment.servers();
+    cmd("CLIENT").arg(("PAUSE", 600_000, "WRITE")).exec(&mut servers[0].cli())?;
+    let mut sentinel = deployment.sentinels()[0].cli();
+    wait_until("a failover begins", || {
+        cmd("SENTINEL").arg(("FAILOVER", deployment.name())).exec(&mut sentinel).is_ok()
+    });
+    let promoted = await_promotion(&servers[1..]);
+    drop(guard);
+    wait_until("the release", || cmd("EXISTS").arg("k").query(&mut promoted.cli()) == Ok(false));
+    Ok(())
+}
+
+#[test]
+fn reset_after_a_replaced_sentinel_lets_two_fail_over() -> anyhow::Result<()> {
+    let mut deployment = Sentinels::in_production(Server::redis7, 2)?;
+    deployment.replace_sentinel(1)?;
+    for at in [0, 2] {
+        let mut link = deployment.sentinels()[at].cli();
+        cmd("SENTINEL").arg(("RESET", deployment.name())).exec(&mut link)?;
+        for list in ["SENTINELS", "REPLICAS"] {
+            wait_until(list, || {
+                let known = cmd("SENTINEL").arg((list, deployment.name())).query(&mut link);
+                known.is_ok_and(|known: Vec<Value>| known.len() == 2)
+            });
+        }
+    }
+    // Two of four would be no majority.
+    deployment.sentinels_mut()[1].kill();
+    deployment.servers_mut()[0].kill();
+    await_promotion(&deployment.servers()[1..]);
+    Ok(())
+}
+
+#[test]
+fn primary_with_a_silent_replica_stops_granting_until_it_is_back() -> anyhow::Result<()> {
+    let servers = Replicated::start(Server::redis7, 1)?;
+    let settings = ("SET", "min-replicas-to-write", 1, "min-replicas-max-lag", 5);
+    cmd("CONFIG").arg(settings).exec(&mut servers.primary().cli())?;
+    let lock = Client::builder().url(servers.primary().url()).build_lazy()?.lock("k");
+    servers.link(0).stall();
+    wait_until("grants stop", || {
+        lock.try_acquire().is_err_and(|error| error.to_string().contains("NOREPLICAS"))
+    });
+    servers.link(0).mend();
+    drop(lock.wait(HANG_TIMEOUT).acquire()?);
+    Ok(())
+}
+
+#[test]
+fn larger_quorum_survives_a_server_that_forgets() -> anyhow::Result<()> {
+    let servers = [(); 5].map(|()| Server::redis7().start().expect("a server"));
+    for (size, has_second_holder) in [(3, true), (4, false)] {
+        let key = format!("quorum of {size}");
+        let connect = || {
+            let builder = Client::builder().quorum(servers.iter().map(Server::url));
+            let builder = builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
+            builder.quorum_size(size).build()
+        };
+        // The first holder had a bare quorum, and one of its servers has restarted empty.
+        for server in &servers[1..size] {
+            cmd("SET").arg((&key, "first holder", "EX", 600)).exec(&mut server.cli())?;
+        }
+        assert_eq!(connect()?.lock(&key).ttl(TTL).try_acquire()?.is_some(), has_second_holder);
+    }
+    Ok(())
+}
