@@ -110,7 +110,8 @@ fn write_that_is_repeated_with_its_script_waits_again(driver: &dyn Driver) {
 }
 
 fn follow_up_on_a_moved_hash_waits_again(driver: &dyn Driver) {
-    let pair = Pair::start(driver, || tair(Server::redis7()));
+    // On Redis 7.0, a `WAIT` behind a read waits for the stalled replica too, and would hide a fault.
+    let pair = Pair::start(driver, || tair(Server::valkey9()));
     let config = config(Endpoint::Url(pair.proxy.url()));
     let config = Config { confirm: None, ..config };
     // The second client loads the scripts, so that the follow-up is the only further round trip.
@@ -132,6 +133,8 @@ fn token_that_is_found_after_a_reconnect_waits_again(driver: &dyn Driver) {
     assert_not_replicated(&*pair.client, &lock("k"));
     // The second one follows an attempt that has only read the token.
     pair.assert_early_waits(2);
+    // A new connection writes in its probes, but one from the pool would have nothing to wait for.
+    assert_eq!(pair.proxy.count("EVALSHA"), 1, "no renewal in {:?}", pair.proxy.texts());
 }
 
 fn claim_has_a_write_to_wait_for(driver: &dyn Driver) {
