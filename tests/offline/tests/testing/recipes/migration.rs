@@ -9,7 +9,7 @@ use tairlock::{
 use super::{database::Database, pass};
 use crate::secs;
 
-#[distributed_lock(key = "account:{id:raw}", ttl = 5, wait = 0, on_cancel = finish)]
+#[distributed_lock(key = "account:{id:raw}", ttl = 30, wait = 0, on_cancel = finish, on_lost = finish)]
 async fn deposit(db: Database, id: String, payment: u64, cents: u64) -> Result<()> {
     let mut transaction = db.begin().await?;
     // SELECT balance FROM account WHERE id = $1 FOR UPDATE
@@ -22,7 +22,7 @@ async fn deposit(db: Database, id: String, payment: u64, cents: u64) -> Result<(
 }
 
 /// The last step of the migration.
-#[distributed_lock(key = "account:{id:raw}", ttl = 5, max_hold = 5, wait = 0, on_cancel = finish)]
+#[distributed_lock(key = "account:{id:raw}", ttl = 30, max_hold = 30, wait = 0, on_cancel = finish, on_lost = finish)]
 async fn bounded_deposit(db: Database, id: String, payment: u64, cents: u64) -> Result<()> {
     let mut transaction = db.begin().await?;
     let balance = transaction.balance_for_update(&id).await?;
@@ -47,9 +47,9 @@ const ID: &str = "eu:1";
 async fn slow_commit_keeps_an_old_instance_out() -> Result<()> {
     let (store, db) = (TestStore::with_tokio_time(), Database::default());
     let _default = set_default(store.client());
-    db.state().next_commit_takes = Some(secs(8));
+    db.state().next_commit_takes = Some(secs(38));
     let slow = tokio::spawn(deposit(db.clone(), ID.into(), 1, 5));
-    pass(secs(6)).await;
+    pass(secs(36)).await;
     let second = deposit(db.clone(), ID.into(), 2, 5).await.unwrap_err();
     assert!(matches!(second.downcast()?, Error::Busy { .. }));
     old_deposit(&db, ID, 5).await?;
@@ -58,12 +58,18 @@ async fn slow_commit_keeps_an_old_instance_out() -> Result<()> {
     Ok(())
 }
 
-async fn outlive_max_hold(db: &Database) -> Result<()> {
-    db.state().next_commit_takes = Some(secs(8));
-    let error = bounded_deposit(db.clone(), ID.into(), 1, 5).await.unwrap_err().downcast()?;
-    assert!(matches!(error, Error::Lost { reason: LossReason::MaxHold, .. }), "{error}");
-    pass(secs(1)).await;
+/// Runs `meanwhile` when `max_hold` has freed the key of a deposit that is still committing.
+async fn outlive_max_hold(
+    db: &Database,
+    meanwhile: impl Future<Output = Result<()>>,
+) -> Result<()> {
+    db.state().next_commit_takes = Some(secs(34));
+    let late = tokio::spawn(bounded_deposit(db.clone(), ID.into(), 1, 5));
+    pass(secs(31)).await;
     assert_eq!(db.balance(ID), 0, "the commit is still under way");
+    meanwhile.await?;
+    let error = late.await?.unwrap_err().downcast()?;
+    assert!(matches!(error, Error::Lost { reason: LossReason::MaxHold, .. }), "{error}");
     Ok(())
 }
 
@@ -71,11 +77,10 @@ async fn outlive_max_hold(db: &Database) -> Result<()> {
 async fn commit_that_outlives_max_hold_is_neither_lost_nor_doubled() -> Result<()> {
     let (store, db) = (TestStore::with_tokio_time(), Database::default());
     let _default = set_default(store.client());
-    outlive_max_hold(&db).await?;
-    for payment in [2, 1] {
-        bounded_deposit(db.clone(), ID.into(), payment, 5).await?;
-        assert_eq!(db.balance(ID), 10);
-    }
+    outlive_max_hold(&db, bounded_deposit(db.clone(), ID.into(), 2, 5)).await?;
+    assert_eq!(db.balance(ID), 10);
+    bounded_deposit(db.clone(), ID.into(), 1, 5).await?;
+    assert_eq!(db.balance(ID), 10);
     Ok(())
 }
 
@@ -83,9 +88,38 @@ async fn commit_that_outlives_max_hold_is_neither_lost_nor_doubled() -> Result<(
 async fn max_hold_beside_an_old_instance_loses_a_deposit() -> Result<()> {
     let (store, db) = (TestStore::with_tokio_time(), Database::default());
     let _default = set_default(store.client());
-    outlive_max_hold(&db).await?;
-    old_deposit(&db, ID, 5).await?;
+    outlive_max_hold(&db, old_deposit(&db, ID, 5)).await?;
     assert_eq!(db.balance(ID), 5);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn statement_that_outlives_max_hold_commits_unless_it_is_cancelled() -> Result<()> {
+    #[distributed_lock(key = "account:{id:raw}", ttl = 30, max_hold = 30)]
+    async fn cancelled_deposit(db: &Database, id: &str) -> Result<()> {
+        let mut transaction = db.begin().await?;
+        transaction.set_balance(id, 5).await?;
+        transaction.commit().await
+    }
+
+    let (store, db) = (TestStore::with_tokio_time(), Database::default());
+    let _default = set_default(store.client());
+    let mut report = db.begin().await?;
+    for id in [ID, "eu:2"] {
+        report.balance_for_update(id).await?;
+    }
+    let (finished, cancelled, ()) = tokio::join!(
+        bounded_deposit(db.clone(), ID.into(), 1, 5),
+        cancelled_deposit(&db, "eu:2"),
+        async {
+            pass(secs(40)).await;
+            drop(report);
+        }
+    );
+    for result in [finished, cancelled] {
+        assert!(result.unwrap_err().downcast::<Error>()?.is_lost());
+    }
+    assert_eq!((db.balance(ID), db.balance("eu:2")), (5, 0));
     Ok(())
 }
 

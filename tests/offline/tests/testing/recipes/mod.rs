@@ -5,6 +5,7 @@ mod consumer;
 mod database;
 mod guards;
 mod locked_sql;
+mod migrated_charge;
 mod migration;
 mod readme;
 mod schedule;
