@@ -7,13 +7,21 @@ use std::{
 
 use crate::{Error, Key};
 
-pub(crate) fn log_unknown_outcome(name: Option<&str>, key: &Key, reason: &str) {
+pub(crate) fn log_unknown_outcome(name: Option<&str>, key: &Key, reason: &str, is_lost: bool) {
     // A subscriber may panic, and the destructor that calls this may not.
     _ = catch_unwind(AssertUnwindSafe(|| {
-        tracing::warn!(
-            target: "tairlock", name, %key, reason,
-            "a run has left its outcome unknown: later callers are refused until it is reconciled, or may run again"
-        );
+        // A run is paused, a sweep finds no charge and forgets it, and the run wakes up and charges. No record shows that.
+        if is_lost {
+            tracing::warn!(
+                target: "tairlock", name, %key, reason,
+                "a run has left its outcome unknown: it had lost its lock, so if it was settled or repeated meanwhile, no record shows what it has done since; ask your provider"
+            );
+        } else {
+            tracing::warn!(
+                target: "tairlock", name, %key, reason,
+                "a run has left its outcome unknown: later callers are refused until it is reconciled, or may run again"
+            );
+        }
     }));
 }
 

@@ -333,7 +333,8 @@ impl<R, G: DriverGuard> Drop for RunWriter<R, G> {
             _ => {
                 let unsaid = "the work was cut off, or its response does not say what was done";
                 let (name, key) = (self.record.request.name, self.guard.core().lease().key());
-                log_unknown_outcome(name, key, self.doubt().unwrap_or(unsaid));
+                let is_lost = self.guard.core().loss().is_some();
+                log_unknown_outcome(name, key, self.doubt().unwrap_or(unsaid), is_lost);
                 RunEnd::Unknown
             }
         };

@@ -1,11 +1,11 @@
-//! A record that an operator forgets while a rerun has lost its lease, and has yet to record its end.
+//! A record that an operator forgets while a run has lost its lease, and has yet to record its end.
 
 use tairlock::{
     LossReason,
     testing::{Fault, TestStore},
 };
 
-use crate::{DECLINED, Outcome, interrupt, next_caller, secs};
+use crate::{DECLINED, Log, Outcome, interrupt, next_caller, secs};
 
 /// The result of the rerun's body, and what the next caller gets.
 const ENDS: [(Outcome, u32); 2] = [(Ok(7), 7), (Err(DECLINED), 99)];
@@ -48,5 +48,25 @@ async fn background_write_after_forget_stores_only_a_result() {
         store.heal();
         store.advance(secs(2)).await;
         assert_eq!(next_caller(&store).await.unwrap(), next);
+    }
+}
+
+/// The log said that later callers are refused, although no record was left to refuse them.
+#[tokio::test]
+async fn unknown_end_after_forget_is_logged_as_unrecorded() {
+    for (is_forgotten, text) in [(false, "later callers are refused"), (true, "no record shows")] {
+        let (store, log) = (&TestStore::new(), Log::start());
+        let once = store.client().once::<u32>("k");
+        let ran = store.run(once.run(|attempt| async move {
+            if is_forgotten {
+                store.lose("k", LossReason::KeyMissing);
+                forget(store).await;
+            }
+            attempt.mark_unknown();
+            Outcome::Err(DECLINED)
+        }));
+        ran.await.unwrap_err();
+        log.assert(&["lost", text][usize::from(!is_forgotten)..]);
+        assert_eq!(next_caller(store).await.is_ok(), is_forgotten);
     }
 }
