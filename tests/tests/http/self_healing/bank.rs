@@ -20,7 +20,7 @@ pub(super) struct Receipt(pub(super) u64);
 pub(super) enum ShopError {
     #[error("the card was declined")]
     Declined,
-    #[error("the bank did not reply")]
+    #[error("the payment did not finish in time")]
     BankTimeout,
     #[error("the warehouse is down")]
     Warehouse,

@@ -56,7 +56,7 @@ impl Service {
         self.credit().await
     }
 
-    #[distributed_lock(key = "account:1", wait = 10, on_cancel = finish_on_clone, on_lost = finish)]
+    #[distributed_lock(key = "account:1", wait = 5, on_cancel = finish_on_clone, on_lost = finish)]
     async fn deposit(&self) -> Result<()> {
         self.credit().await
     }

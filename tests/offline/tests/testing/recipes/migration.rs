@@ -58,6 +58,23 @@ async fn slow_commit_keeps_an_old_instance_out() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(start_paused = true)]
+async fn retry_of_an_earlier_payment_needs_its_id_in_the_table() -> Result<()> {
+    for (inserts_id, balance) in [(true, 5), (false, 10)] {
+        let (store, db) = (TestStore::with_tokio_time(), Database::default());
+        let _default = set_default(store.client());
+        old_deposit(&db, ID, 5).await?;
+        if inserts_id {
+            let mut transaction = db.begin().await?;
+            transaction.insert_deposit(1).await?;
+            transaction.commit().await?;
+        }
+        deposit(db.clone(), ID.into(), 1, 5).await?;
+        assert_eq!(db.balance(ID), balance);
+    }
+    Ok(())
+}
+
 /// Runs `meanwhile` when `max_hold` has freed the key of a deposit that is still committing.
 async fn outlive_max_hold(
     db: &Database,
