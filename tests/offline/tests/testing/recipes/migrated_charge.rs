@@ -116,3 +116,19 @@ async fn old_charge_that_is_settled_beside_its_retry_is_credited_once() -> Resul
     service.assert_credited_once_for(1);
     Ok(())
 }
+
+#[tokio::test(start_paused = true)]
+async fn settling_finds_the_last_old_charge_only_after_the_delay() -> Result<()> {
+    for (pause, balance) in [(BOOKING, 5), (REPLY, 0)] {
+        let store = TestStore::with_tokio_time();
+        let _default = set_default(store.client());
+        let service = Service { sends_idempotency_key: true, ..Service::default() };
+        timeout(REPLY / 2, service.old_pay()).await.unwrap_err();
+        pass(pause).await;
+        if service.is_charged() {
+            service.deposit().await?;
+        }
+        assert_eq!((service.charges.lock().unwrap().len(), service.db.balance(1)), (1, balance));
+    }
+    Ok(())
+}
