@@ -3,10 +3,9 @@
 use std::{fs, path::Path, process::Command};
 
 #[test]
-fn ui_cases_compile_or_fail_as_recorded() {
-    // In a call with any passing case, trybuild builds each failing one alone. Without, it checks them all at once.
+fn ui_cases_fail_as_recorded() {
+    // Cases that compile are in `tests/`, because trybuild would build the whole product again to run them.
     trybuild::TestCases::new().compile_fail("fail/*.rs");
-    trybuild::TestCases::new().pass("pass/*.rs");
 }
 
 /// The expansion trips no lint of clippy. `hygiene.rs` allows the lints that its own code trips.
@@ -24,6 +23,16 @@ fn expansion_trips_no_lint() {
         let output = output.expect("it compiles");
         assert!(!output.contains("--> src/"), "{output}");
     }
+}
+
+/// The workspace forbids unsafe code, so this case is a crate outside of it.
+#[test]
+fn unsafe_body_stays_an_unsafe_context() {
+    let dependencies = [
+        ("tairlock", "tairlock", "features = ['tokio', 'macros', 'serde']"),
+        ("tairlock-sync", "tairlock-sync", "features = ['macros', 'serde']"),
+    ];
+    check("unsafe-body", 2024, &dependencies, &[], include_str!("unsafe.rs")).expect("it compiles");
 }
 
 #[test]

@@ -61,8 +61,8 @@ async fn several(yes: bool) -> Option<bool> {
     Some(leases.is_some_and(|leases| leases.is_held()))
 }
 
-#[tokio::main]
-async fn main() {
+#[tokio::test]
+async fn lock_takes_every_option() {
     let service = Service {
         client: tairlock::Client::in_memory(),
         blocking: tairlock_sync::Client::in_memory(),

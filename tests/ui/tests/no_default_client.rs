@@ -17,8 +17,8 @@ async fn with_default(n: u8) -> Result<u8, Error> {
     Ok(n)
 }
 
-#[tokio::main]
-async fn main() {
+#[tokio::test]
+async fn body_runs_only_with_a_default_client() {
     let error = run().await.unwrap_err();
     assert!(matches!(error, Error::NoDefaultClient));
     assert!(error.to_string().contains("set_default"));

@@ -14,11 +14,3 @@ async unsafe fn read(x: &u8) -> Result<u8, Error> {
 unsafe extern "C" fn read_blocking(x: *const u8) -> u8 {
     *x
 }
-
-#[tokio::main]
-async fn main() {
-    tairlock::set_default(tairlock::Client::in_memory()).unwrap();
-    tairlock_sync::set_default(tairlock_sync::Client::in_memory()).unwrap();
-    assert_eq!(unsafe { read(&1) }.await.unwrap(), 1);
-    assert_eq!(unsafe { read_blocking(&1) }, 1);
-}

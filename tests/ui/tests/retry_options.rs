@@ -45,13 +45,13 @@ impl Service {
     }
 }
 
-#[optimistic_retry(max_attempts = 3, timeout = "1s", or_else = |error| Err(error), crate = tairlock)]
+#[optimistic_retry(max_attempts = 3, timeout = "1s", or_else = Err, crate = tairlock)]
 async fn alone(client: &tairlock::Client) -> Result<u64, Error> {
     client.versioned::<u64>("alone").create(&1).await
 }
 
-#[tokio::main]
-async fn main() {
+#[tokio::test]
+async fn retry_takes_every_option() {
     let service = Service {
         client: tairlock::Client::in_memory(),
         blocking: tairlock_sync::Client::in_memory(),
