@@ -11,7 +11,7 @@ use tairlock_tests::{Server, binaries::skip_if_allowed};
 
 use crate::{raw, redis, tair};
 
-const RELEASE: &str = "ed772217";
+const RELEASE: &str = "6131bdd7";
 const TURNS: usize = 25;
 
 /// The program of one revision, at one server.
