@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{
     Batch, Command, Reply,
     lua::{Form, LuaScript, lua_script},
+    replication::{Node, listed_replicas},
 };
 use crate::{
     Key,
@@ -74,45 +75,14 @@ fn of_cluster(replies: &[Reply]) -> Option<Census> {
     if nodes.iter().filter(|it| it.has_slots).count() < 2 {
         return Some(Census::Unknown(Shortfall::SingleShard));
     }
-    let loading: Vec<_> = text(replication)?.lines().filter_map(loading_replica).collect();
+    // One that has fallen silent may have finished behind a partition, and be promoted there.
+    let loading: Vec<_> = listed_replicas(text(replication)?)
+        .filter(|it| it.is_loading && matches!(it.lag, Some(0..=2)))
+        .map(|it| it.address)
+        .collect();
     let replicas = nodes.iter().filter(|it| it.primary == myself.id && !it.has_flag("fail"));
     let alive = replicas.filter(|it| !loading.iter().any(|address| address == it.address));
     Some(Census::Cluster(alive.count().try_into().ok()?))
-}
-
-/// Returns the address in a line of `INFO replication`, if that replica receives or loads its copy.
-fn loading_replica(line: &str) -> Option<String> {
-    let (_, parts) = line.strip_prefix("slave")?.split_once(':')?;
-    let part = |name| parts.split(',').find_map(|part| part.strip_prefix(name));
-    // One that has fallen silent may have finished behind a partition, and be promoted there.
-    let is_loading = part("offset=")? == "0" && matches!(part("lag=")?, "0" | "1" | "2");
-    is_loading.then_some(format!("{}:{}", part("ip=")?, part("port=")?))
-}
-
-/// A line of `CLUSTER NODES`.
-struct Node<'a> {
-    id: &'a str,
-    address: &'a str,
-    flags: &'a str,
-    /// The ID of its primary.
-    primary: &'a str,
-    has_slots: bool,
-}
-
-impl<'a> Node<'a> {
-    fn parse(line: &'a str) -> Option<Self> {
-        let fields: Vec<_> = line.split_whitespace().collect();
-        let [id, address, flags, primary, _, _, _, _, ref slots @ ..] = fields[..] else {
-            return None;
-        };
-        // A slot in brackets is only on its way.
-        let has_slots = primary == "-" && slots.iter().any(|it| !it.starts_with('['));
-        Some(Self { id, address: address.split('@').next()?, flags, primary, has_slots })
-    }
-
-    fn has_flag(&self, flag: &str) -> bool {
-        self.flags.split(',').any(|it| it == flag)
-    }
 }
 
 fn text(reply: &Reply) -> Option<&str> {

@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use super::{Batch, Capabilities, Command, OpKind, Reply, hints, queue};
+use super::{
+    Batch, Capabilities, Command, OpKind, Reply, hints, queue,
+    replication::{Node, listed_replicas},
+};
 use crate::{
     BackendError, BackendErrorKind, Key,
-    doctor::{Diagnosis, Facts, Replica, Role, Served},
+    doctor::{ClusterSurvey, Diagnosis, Facts, Replica, Role, Served},
     key::slot::SLOTS,
 };
 
@@ -62,7 +65,7 @@ pub fn parse_diagnostics(
     sent: u64,
     elapsed: Duration,
 ) -> Diagnosis {
-    let mut diagnosis = Diagnosis::default();
+    let mut diagnosis = Diagnosis { is_proxy: capabilities.is_proxy(), ..Diagnosis::default() };
     let [
         time,
         info,
@@ -101,6 +104,7 @@ pub fn parse_diagnostics(
         matches!(set, Reply::Error(error) if error.kind() == BackendErrorKind::Cluster);
     if is_redirected || diagnosis.facts.cluster.is_some() {
         diagnosis.served = own_slot(nodes).map_or(Served::Unknown, Served::Slot);
+        diagnosis.cluster = survey(nodes);
     }
     let facts = &mut diagnosis.facts;
     clock(time, sent, elapsed, facts);
@@ -160,6 +164,25 @@ fn own_slot(nodes: &Reply) -> Option<u16> {
     first.parse().ok().filter(|slot| *slot < SLOTS)
 }
 
+/// Reads the replicas in the reply to `CLUSTER NODES`.
+fn survey(nodes: &Reply) -> Option<ClusterSurvey> {
+    let Reply::Bytes(nodes) = nodes else { return None };
+    let nodes: Vec<_> = str::from_utf8(nodes).ok()?.lines().filter_map(Node::parse).collect();
+    let myself = nodes.iter().find(|it| it.has_flag("myself"))?;
+    let mut survey = ClusterSurvey::default();
+    for primary in nodes.iter().filter(|it| it.has_slots) {
+        survey.shards.push(nodes.iter().filter(|it| it.primary == primary.id).count());
+    }
+    for replica in nodes.iter().filter(|it| it.primary == myself.id && !it.has_flag("fail")) {
+        if replica.has_flag("noaddr") {
+            survey.stale.push(replica.id.to_owned());
+        } else {
+            survey.replicas.push(replica.address.to_owned());
+        }
+    }
+    Some(survey)
+}
+
 /// Returns `error` with its remedy, if it holds for every key and user.
 fn write_refusal(error: &BackendError) -> Option<BackendError> {
     if !matches!(error.kind(), BackendErrorKind::ReadOnly | BackendErrorKind::OutOfMemory) {
@@ -175,8 +198,8 @@ fn informed(info: &str, cluster: &Reply, diagnosis: &mut Diagnosis) {
     diagnosis.evicted_keys = number("evicted_keys").unwrap_or_default();
     let buffers = number("mem_not_counted_for_evict").unwrap_or_default();
     diagnosis.used_memory = number("used_memory").unwrap_or_default().saturating_sub(buffers);
+    replication(info, diagnosis);
     let facts = &mut diagnosis.facts;
-    replication(info, facts);
     facts.policy = field_of(info, "maxmemory_policy").map(str::to_owned);
     facts.max_memory = number("maxmemory");
     facts.append_only = number("aof_enabled").map(|enabled| enabled != 0);
@@ -198,6 +221,8 @@ fn clock(reply: &Reply, sent: u64, elapsed: Duration, facts: &mut Facts) {
     };
     if let [seconds, micros] = &parts[..]
         && let (Some(seconds), Some(micros)) = (number(seconds), number(micros))
+        // Envoy puts the whole time into the second part.
+        && micros < 1_000_000
     {
         let half = elapsed / 2;
         let ours = i128::from(sent) + half.as_micros() as i128;
@@ -206,20 +231,19 @@ fn clock(reply: &Reply, sent: u64, elapsed: Duration, facts: &mut Facts) {
     }
 }
 
-fn replication(info: &str, facts: &mut Facts) {
+fn replication(info: &str, diagnosis: &mut Diagnosis) {
+    let facts = &mut diagnosis.facts;
     facts.role = match field_of(info, "role") {
         Some("master") => Some(Role::Primary),
         Some("slave" | "replica") => Some(Role::Replica),
         _ => None,
     };
-    for number in 0.. {
-        let Some(line) = field_of(info, &format!("slave{number}")) else { break };
-        let part = |name: &str| {
-            line.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
-        };
-        let place = format!("{}:{}", part("ip").unwrap_or("?"), part("port").unwrap_or("?"));
-        let lag = part("lag").and_then(|lag| lag.parse().ok());
-        facts.replicas.push(Replica { place, online: part("state") == Some("online"), lag });
+    let was_written = field_of(info, "master_repl_offset").is_some_and(|it| it != "0");
+    for listed in listed_replicas(info) {
+        let is_loading = listed.is_loading && was_written;
+        diagnosis.awaits_first_ack |= listed.is_online && is_loading;
+        let online = listed.is_online && !is_loading;
+        facts.replicas.push(Replica { place: listed.address, online, lag: listed.lag });
     }
 }
 

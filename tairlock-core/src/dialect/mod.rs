@@ -27,6 +27,7 @@ mod params;
 mod permits;
 mod probe;
 mod queue;
+mod replication;
 mod resp;
 mod script;
 mod sentinel;
@@ -58,8 +59,8 @@ pub use queue::{
 pub use resp::{Arg, Batch, Coalescible, Command, Reply};
 pub use sentinel::{
     FAILOVER_CHANNELS, get_master_addr, parse_connected, parse_master_addr, parse_primary,
-    parse_priorities, parse_role, parse_testimony, query_deployment, query_primary, role,
-    subscribe_failovers,
+    parse_priorities, parse_replica_ids, parse_role, parse_testimony, query_deployment,
+    query_primary, role, subscribe_failovers,
 };
 pub use server_id::{parse_run_id, server_info};
 pub use tracking::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Batch, Command, Reply};
+use super::{Batch, Command, Reply, replication};
 use crate::{
     BackendError, BackendErrorKind,
     proto::{Address, PrimaryView, Testimony},
@@ -109,6 +109,19 @@ pub fn parse_priorities(replies: &[Reply]) -> Vec<(Address, u64)> {
     replicas.iter().filter_map(priority).collect()
 }
 
+/// Parses a sentinel's replies to [`query_deployment`]. Returns each replica, also a dead one, with
+/// its run ID. One that has never replied has its address in place of that.
+#[must_use]
+pub fn parse_replica_ids(replies: &[Reply]) -> Vec<(String, String)> {
+    let identify = |replica| {
+        let address = address_in(replica)?.to_string();
+        let id = field(replica, "runid").filter(|id| !id.is_empty()).unwrap_or(&address).to_owned();
+        Some((address, id))
+    };
+    let [Reply::Array(replicas), ..] = replies else { return Vec::new() };
+    replicas.iter().filter_map(identify).collect()
+}
+
 fn has_flag(state: &Reply, wanted: &[&str]) -> Option<bool> {
     Some(field(state, "flags")?.split(',').any(|flag| wanted.contains(&flag)))
 }
@@ -211,7 +224,7 @@ pub fn parse_connected(reply: &Reply) -> Option<Vec<Address>> {
     };
     let is_loading = |replica: &Reply| {
         let Reply::Array(parts) = replica else { return false };
-        matches!(parts.get(2), Some(Reply::Bytes(offset)) if offset == b"0")
+        matches!(parts.get(2), Some(Reply::Bytes(offset)) if replication::is_loading(offset))
     };
     let Reply::Array(parts) = reply else { return None };
     match &parts[..] {

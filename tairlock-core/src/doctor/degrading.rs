@@ -1,4 +1,4 @@
-//! The findings on [`Confirm::degrading`] without sentinels: whether it can degrade, and has.
+//! The findings on [`Confirm::degrading`] without sentinels: whether it can degrade.
 
 use super::{Facts, Finding};
 use crate::{Confirm, proto::Census};
@@ -11,18 +11,12 @@ pub(super) fn examine(
     census: Census,
     findings: &mut Vec<Finding>,
 ) {
-    let (all, (required, reason)) = (confirm.required(), census.demand(confirm));
-    if let Census::Unknown(_) = census {
+    let all = confirm.required();
+    if let Census::Unknown(reason) = census {
         let (cause, remedy) = reason.explained();
         let reason =
             format!("`confirm` cannot degrade, so a dead replica stops all locks: {cause}");
         findings.push(Finding::warning(SUBJECT, reason, remedy));
-    } else if required < all {
-        let reason = format!(
-            "confirmation is degraded to {required} of {all} replicas: the loss of another server \
-             can lose confirmed writes"
-        );
-        findings.push(Finding::warning(SUBJECT, reason, "repair or replace the missing servers"));
     }
     if let Some(minimum) = facts.min_replicas.filter(|minimum| *minimum > 0) {
         let reason = format!(

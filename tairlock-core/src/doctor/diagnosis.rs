@@ -3,7 +3,7 @@
 use super::Facts;
 use crate::{
     BackendError, Confirm,
-    proto::{Census, Veto},
+    proto::{Census, Veto, Witness},
 };
 
 /// All that the replies of one server show. Programs construct [`Facts`] field by field, so new facts are added here.
@@ -27,12 +27,28 @@ pub struct Diagnosis {
     pub(crate) awaits_flush: bool,
     /// One address of each primary that the server's name leads to, if that name has several addresses.
     pub(crate) primaries_of_name: Vec<String>,
-    /// Whether the client has [`Confirm::connected_of`].
-    pub(crate) accepts_connected: bool,
-    /// The client's [`Confirm::degrading`] and its evidence, if there are no sentinels.
-    pub(crate) degrading: Option<(Confirm, Census)>,
+    /// Whether a replica has received its copy, and has acknowledged no write yet.
+    pub(crate) awaits_first_ack: bool,
+    pub(crate) is_proxy: bool,
+    /// The client's confirmation.
+    pub(crate) confirm: Option<Confirm>,
+    /// The evidence for the client's [`Confirm::degrading`], if there are no sentinels.
+    pub(crate) census: Option<Census>,
+    /// `None` unless the server lists the nodes of its cluster.
+    pub(crate) cluster: Option<ClusterSurvey>,
     /// `None` without sentinels.
     pub(crate) sentinels: Option<SentinelSurvey>,
+}
+
+/// What a node says about its cluster.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ClusterSurvey {
+    /// The number of replicas of each primary with slots, dead ones included.
+    pub(crate) shards: Vec<usize>,
+    /// The address of each replica of this node that is not flagged as failed.
+    pub(crate) replicas: Vec<String>,
+    /// The ID of each such replica that has no address.
+    pub(crate) stale: Vec<String>,
 }
 
 /// What the sentinels say.
@@ -40,6 +56,8 @@ pub struct Diagnosis {
 pub(crate) struct SentinelSurvey {
     /// The address and the `replica-priority` of each replica, as the first sentinel lists them that answers.
     pub(crate) priorities: Vec<(String, u64)>,
+    /// The address and the run ID of each replica, dead ones included.
+    pub(crate) ids: Vec<(String, String)>,
     /// The address of each sentinel whose answer would refuse a write, and the reason.
     pub(crate) vetoes: Vec<(String, Veto)>,
     /// The number of dead sentinels that one of them counts beyond those that the client names.
@@ -64,7 +82,20 @@ impl Diagnosis {
     /// Adds the confirmation that the client requires.
     pub(super) fn with_confirm(self, confirm: Option<Confirm>) -> Self {
         let awaits_flush = confirm.is_some_and(Confirm::is_aof);
-        let accepts_connected = confirm.is_some_and(Confirm::accepts_connected);
-        Self { facts: self.facts.with_confirm(confirm), awaits_flush, accepts_connected, ..self }
+        Self { facts: self.facts.with_confirm(confirm), awaits_flush, confirm, ..self }
+    }
+
+    /// Returns whether fewer than all replicas may do for the client.
+    pub(super) fn accepts_connected(&self) -> bool {
+        self.confirm.is_some_and(Confirm::accepts_connected)
+    }
+
+    /// Returns the witness that a client with `confirm` has on this server.
+    pub(crate) fn witness(&self, confirm: Confirm) -> Witness {
+        if self.sentinels.is_some() {
+            return Witness::Sentinels;
+        }
+        let is_node = self.facts.role.map(|_| self.facts.cluster.is_some());
+        Witness::without_sentinels(confirm, self.is_proxy, is_node)
     }
 }

@@ -1,8 +1,8 @@
 //! [`Examination`]: what a deployment's settings show, before the trial.
 
 use super::{
-    Diagnosis, Finding, NOT_EXAMINED, Report, Served, access, capabilities, clock, eviction,
-    memory, persistence, replication,
+    Diagnosis, Finding, NOT_EXAMINED, Report, Served, access, addresses, capabilities, clock,
+    eviction, memory, persistence, replication, settings,
 };
 use crate::{BackendError, Confirm, proto::Quorum};
 
@@ -25,7 +25,7 @@ impl Examination {
         confirm: Option<Confirm>,
     ) -> Self {
         let diagnosis = diagnosis.with_confirm(confirm);
-        let mut findings = findings(&diagnosis);
+        let mut findings = [settings::advise(&diagnosis), findings(&diagnosis)].concat();
         access::undisclosed(&diagnosis.facts, &mut findings);
         if diagnosis.served != Served::All {
             let tried =
@@ -79,6 +79,7 @@ pub(super) fn findings(diagnosis: &Diagnosis) -> Vec<Finding> {
     memory::examine(diagnosis, &mut findings);
     persistence::examine(diagnosis, &mut findings);
     replication::examine(diagnosis, &mut findings);
+    addresses::examine(diagnosis, &mut findings);
     access::examine(diagnosis, &mut findings);
     clock::examine(&diagnosis.facts, &mut findings);
     capabilities::examine(diagnosis, &mut findings);

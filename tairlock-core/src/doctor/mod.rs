@@ -4,6 +4,7 @@
 //! manual](https://redis.io/docs/latest/operate/oss_and_stack/management/persistence/) describes persistence.
 
 mod access;
+mod addresses;
 mod capabilities;
 mod clock;
 mod degrading;
@@ -14,6 +15,7 @@ mod facts;
 mod memory;
 mod persistence;
 mod replication;
+mod settings;
 #[cfg(test)]
 mod tests;
 mod trial;
@@ -23,7 +25,7 @@ pub(crate) use diagnosis::SentinelSurvey;
 use std::fmt;
 
 pub use diagnosis::Diagnosis;
-pub(crate) use diagnosis::Served;
+pub(crate) use diagnosis::{ClusterSurvey, Served};
 pub use examination::Examination;
 pub use facts::{Facts, Replica, Role};
 pub use trial::Trial;
@@ -181,7 +183,7 @@ impl Report {
         // A server of a quorum needs no replica, and the waiters poll it in any case.
         findings.retain(|finding| {
             finding.severity != Severity::Notice
-                || !["replication", "waiting"].contains(&finding.subject)
+                || !["replication", "settings", "waiting"].contains(&finding.subject)
         });
         Self::new(place, findings)
     }

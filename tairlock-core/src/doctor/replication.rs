@@ -1,7 +1,10 @@
 //! The findings on replication: the locks that a failover loses.
 
-use super::{Diagnosis, Finding, Role, degrading, diagnosis::SentinelSurvey};
-use crate::{error::shortfall::Shortfall, proto::Veto};
+use super::{Diagnosis, Finding, Role, degrading, diagnosis::SentinelSurvey, settings};
+use crate::{
+    error::shortfall::Shortfall,
+    proto::{Veto, Witness},
+};
 
 const SUBJECT: &str = "replication";
 
@@ -48,17 +51,20 @@ pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
             ));
         }
     }
-    let online = facts.replicas.iter().filter(|replica| replica.online).count() as u64;
-    confirmed(diagnosis, online, findings);
+    let online = facts.replicas.iter().filter(|replica| replica.online).count();
+    findings.extend(too_few(diagnosis, u32::try_from(online).unwrap_or(u32::MAX)));
+    findings.extend(uncounted(diagnosis));
+    findings.extend(without_sentinels(diagnosis));
     promotion(diagnosis, findings);
-    if let Some((confirm, census)) = diagnosis.degrading {
+    if let Some((confirm, census)) = diagnosis.confirm.zip(diagnosis.census) {
         degrading::examine(facts, confirm, census, findings);
     }
     if facts.role == Some(Role::Primary) && facts.replicas.is_empty() && facts.cluster.is_none() {
         let reason = "the server has no replica: no lock is granted while it is down";
         findings.push(Finding::notice(SUBJECT, reason, "add replicas, or use a quorum of servers"));
     }
-    if online > 0 && facts.min_replicas == Some(0) && diagnosis.degrading.is_none() {
+    let degrades = diagnosis.census.is_some() || settings::advises_degrading(diagnosis);
+    if online > 0 && facts.min_replicas == Some(0) && !degrades {
         let reason =
             "the primary grants locks without its replicas: a failover would grant them again";
         let remedy = "set `min-replicas-to-write 1` and a `min-replicas-max-lag` below your TTLs";
@@ -68,7 +74,9 @@ pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
 
 /// Reports what makes the sentinels promote a replica that lacks confirmed writes. They compare priorities first, and offsets then.
 fn promotion(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
-    let Some(SentinelSurvey { priorities, vetoes, retired }) = &diagnosis.sentinels else { return };
+    let Some(SentinelSurvey { priorities, vetoes, retired, .. }) = &diagnosis.sentinels else {
+        return;
+    };
     if priorities.iter().any(|(_, priority)| *priority != priorities[0].1) {
         let each = priorities.iter().map(|(place, priority)| format!("{place} has {priority}"));
         let reason = format!(
@@ -76,18 +84,12 @@ fn promotion(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
              although another one has them",
             each.collect::<Vec<_>>().join(", ")
         );
-        let finding = if diagnosis.accepts_connected { Finding::critical } else { Finding::notice };
+        let finding =
+            if diagnosis.accepts_connected() { Finding::critical } else { Finding::notice };
         findings.push(finding(SUBJECT, reason, "give all servers the same `replica-priority`"));
     }
-    if diagnosis.accepts_connected {
+    if diagnosis.accepts_connected() {
         findings.extend(vetoes.iter().map(|(sentinel, veto)| vetoed(sentinel, *veto)));
-        findings.extend(
-            diagnosis
-                .facts
-                .replicas
-                .iter()
-                .find_map(|it| misspelt(&it.place, diagnosis, priorities)),
-        );
         if diagnosis.facts.confirmation == Some(1) {
             let reason = "under sentinels a write needs at least one replica, so the loss of either server stops all locks";
             findings.push(Finding::notice(
@@ -107,28 +109,6 @@ fn promotion(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Reports the replica at `place` if the sentinels have `listed` it by another address. It then
-/// counts as missing, although it has acknowledged.
-fn misspelt(place: &str, diagnosis: &Diagnosis, listed: &[(String, u64)]) -> Option<Finding> {
-    // The primary writes an IPv6 address without brackets.
-    let listed: Vec<_> = listed.iter().map(|(it, _)| it.replace(['[', ']'], "")).collect();
-    if listed.iter().any(|it| it == place) {
-        return None;
-    }
-    let is_unknown = |it: &&String| diagnosis.facts.replicas.iter().all(|own| own.place != **it);
-    let other = listed
-        .iter()
-        .filter(is_unknown)
-        .find(|it| it.rsplit(':').next() == place.rsplit(':').next())?;
-    let reason = format!(
-        "the primary lists a replica as {place}, and the sentinels list {other}: while another \
-         replica is missing, each write waits up to a second for their next `PING`"
-    );
-    let remedy = "use host names everywhere or nowhere: `replica-announce-ip` on each server, and \
-                  `resolve-hostnames` and `announce-hostnames` on each sentinel";
-    Some(Finding::warning(SUBJECT, reason, remedy))
-}
-
 fn vetoed(sentinel: &str, veto: Veto) -> Finding {
     let cause = match veto {
         Veto::Unusable => "does not tell the state of the primary and its replicas".to_owned(),
@@ -141,59 +121,78 @@ fn vetoed(sentinel: &str, veto: Veto) -> Finding {
     Finding::warning(SUBJECT, reason, remedy)
 }
 
-fn confirmed(diagnosis: &Diagnosis, online: u64, findings: &mut Vec<Finding>) {
-    const CONFIRM_ALL: &str = "set `confirm` to all replicas (`TAIRLOCK_CONFIRM=N`; to go on while one is dead, \
-        `degrading:N` on a cluster and `degrading:N:GRACE` behind one endpoint), or let your database reject writes with an older fence";
-    const CONFIRM_CONNECTED: &str = "set `confirm` to `Confirm::connected_of` with the number of all replicas \
-        (`TAIRLOCK_CONFIRM=connected-of:N`), or let your database reject writes with an older fence";
-    let (facts, has_sentinels) = (&diagnosis.facts, diagnosis.sentinels.is_some());
-    let remedy = if has_sentinels { CONFIRM_CONNECTED } else { CONFIRM_ALL };
-    let replicas = facts.replicas.len() as u64;
-    let demand = diagnosis.degrading.map(|(confirm, census)| census.demand(confirm));
-    match facts.confirmation {
-        Some(all)
-            if all > online && demand.is_some_and(|(required, _)| online >= required.into()) => {}
-        Some(all) if diagnosis.accepts_connected && has_sentinels && (1..all).contains(&online) => {
-            let reason = format!(
-                "{online} of {all} replicas are connected: each confirmation needs the sentinels, and none succeeds \
-                 without a replica"
-            );
-            findings.push(Finding::warning(
-                SUBJECT,
-                reason,
-                "repair or replace the missing servers",
-            ));
-        }
-        // Without `INFO` the replicas are unknown, and the trial decides.
-        Some(required) if required > online && facts.role.is_some() => {
-            let reason = format!(
-                "{required} replicas must confirm a lock, but {online} can: no lock is granted"
-            );
-            findings.push(match demand.map(|(_, cause)| cause.explained()) {
-                Some((cause, remedy)) => {
-                    Finding::critical(SUBJECT, format!("{reason}, because {cause}"), remedy)
-                }
-                None => Finding::critical(SUBJECT, reason, "repair or add replicas"),
-            });
-        }
-        Some(_) if facts.waits == Some(false) => {
-            let reason = "replicas must confirm a lock, but the server has no command for that";
-            findings.push(Finding::critical(SUBJECT, reason, "use a server that knows `WAIT`"));
-        }
-        // After a promotion, another replica still follows the old primary, and confirms writes that the new one never gets.
-        // A replica that is still synchronising counts, because it can be promoted later.
-        Some(required) if required < replicas => {
-            let reason = format!(
-                "`confirm` waits for {required} of the primary's replicas, and it has {replicas}: a failover, even a \
-                 planned one, may promote one that did not confirm, and work can run twice"
-            );
-            findings.push(Finding::notice(SUBJECT, reason, remedy));
-        }
-        None if online > 0 => {
-            let reason = "replication is asynchronous: a failover may promote a replica that lacks a \
-                lock, and grants it again";
-            findings.push(Finding::notice(SUBJECT, reason, remedy));
-        }
-        _ => {}
+/// Reports what becomes of a write that the `online` replicas acknowledge.
+fn too_few(diagnosis: &Diagnosis, online: u32) -> Option<Finding> {
+    let (facts, all) = (&diagnosis.facts, diagnosis.facts.confirmation?);
+    // Without `INFO` the replicas are unknown, and the trial decides.
+    if all <= online.into() || facts.role.is_none() {
+        let reason = "replicas must confirm a lock, but the server has no command for that";
+        return (facts.waits == Some(false))
+            .then(|| Finding::critical(SUBJECT, reason, "use a server that knows `WAIT`"));
     }
+    let demand = diagnosis.confirm.filter(|it| it.accepts_connected()).and_then(|confirm| {
+        diagnosis.witness(confirm).demand(confirm, online, Some(online), diagnosis.census)
+    });
+    let refused =
+        format!("{all} replicas must confirm a lock, but {online} can: no lock is granted");
+    Some(match demand {
+        Some((required, _)) if online >= required => {
+            let reason = if diagnosis.sentinels.is_some() {
+                format!(
+                    "{online} of {all} replicas are connected: each confirmation needs the \
+                     sentinels, and none succeeds without a replica"
+                )
+            } else {
+                format!(
+                    "confirmation is degraded to {required} of {all} replicas: the loss of another \
+                     server can lose confirmed writes"
+                )
+            };
+            Finding::warning(SUBJECT, reason, "repair or replace the missing servers")
+        }
+        None | Some((_, Shortfall::Replicas)) => {
+            Finding::critical(SUBJECT, refused, "repair or add replicas")
+        }
+        Some((_, cause)) => {
+            let (cause, remedy) = cause.explained();
+            Finding::critical(SUBJECT, format!("{refused}, because {cause}"), remedy)
+        }
+    })
+}
+
+/// Reports replicas that `confirm` does not count.
+///
+/// After a promotion, another replica still follows the old primary, and confirms writes that the
+/// new one never gets. A replica that still loads its copy counts, because it can be promoted later.
+fn uncounted(diagnosis: &Diagnosis) -> Option<Finding> {
+    let replicas = diagnosis.facts.replicas.len() as u64;
+    let remedy =
+        "let `confirm` count all replicas, or let your database reject writes with an older fence";
+    let Some(counted) = diagnosis.facts.confirmation else {
+        let reason = "replication is asynchronous: a failover may promote a replica that lacks a \
+                      lock, and grants it again";
+        return (replicas > 0).then(|| Finding::notice(SUBJECT, reason, remedy));
+    };
+    let reason = format!(
+        "`confirm` waits for {counted} of the primary's replicas, and it has {replicas}: a failover, \
+         even a planned one, may promote one that did not confirm, and work can run twice"
+    );
+    // A fixed number may be low on purpose. The other forms state the number of all replicas.
+    (counted < replicas).then(|| {
+        if diagnosis.accepts_connected() {
+            let remedy = "raise the number on every client; a tool that follows the primary counts \
+                          too, so let it follow a replica";
+            Finding::warning(SUBJECT, reason, remedy)
+        } else {
+            Finding::notice(SUBJECT, reason, remedy)
+        }
+    })
+}
+
+fn without_sentinels(diagnosis: &Diagnosis) -> Option<Finding> {
+    let confirm = diagnosis.confirm.filter(|it| it.accepts_connected())?;
+    let reason = "`connected-of` has no sentinels to ask, so a dead replica stops all locks";
+    let remedy = "connect by `redis-sentinel://`, or use the setting for this deployment";
+    (diagnosis.witness(confirm) == Witness::Absent(Shortfall::NoSentinels))
+        .then(|| Finding::warning(SUBJECT, reason, remedy))
 }

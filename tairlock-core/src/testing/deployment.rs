@@ -1,7 +1,13 @@
 //! [`Deployment`]: the replicas and the cluster slots that a test gives its server.
 
 use super::TestServer;
-use crate::{BackendError, Confirm, memory::Store, op::Op, proto::Census, time::Timestamp};
+use crate::{
+    BackendError, Confirm,
+    memory::Store,
+    op::Op,
+    proto::{Census, Witness},
+    time::Timestamp,
+};
 
 /// The ways in which the server of a test is more than a single server.
 #[derive(Debug, Default)]
@@ -73,13 +79,16 @@ impl TestServer {
             self.set_replicas(online);
         }
         // The store behaves as the deployment for which the form is meant.
-        let is_enough = if confirm.grace().is_some() {
+        let (witness, census) = if confirm.grace().is_some() {
             let unchanged_for = self.clock.now().since(self.lock().deployment.left_at);
-            online >= Census::History { in_sync: online, unchanged_for }.demand(confirm).0
+            (Witness::History, Some(Census::History { in_sync: online, unchanged_for }))
+        } else if confirm.degrades() {
+            (Witness::Cluster, Some(Census::Cluster(online)))
         } else {
-            confirm.degrades() || (confirm.accepts_connected() && online > 0)
+            (Witness::Sentinels, None)
         };
-        if is_enough {
+        let demand = witness.demand(confirm, online, Some(online), census);
+        if confirm.accepts_connected() && demand.is_some_and(|(required, _)| online >= required) {
             return confirm.required();
         }
         online.min(confirm.replica_count()).saturating_add(u32::from(confirm.is_aof()))

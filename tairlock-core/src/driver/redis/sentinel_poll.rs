@@ -112,6 +112,7 @@ impl SentinelPoll {
                 if survey.priorities.is_empty() {
                     let listed = replies.iter().flat_map(|it| dialect::parse_priorities(it));
                     survey.priorities.extend(listed.map(|(it, rank)| (it.to_string(), rank)));
+                    survey.ids.extend(replies.iter().flat_map(|it| dialect::parse_replica_ids(it)));
                 }
                 let answer = answer(now, &replies);
                 let veto = match &answer {

@@ -23,10 +23,13 @@ use crate::{
         io::{BoxFuture, Executor, timeout},
     },
     op::PubSubChannel,
-    proto::Witness,
     proto::{OnInvalidation, callers::QueueSupport},
     time,
 };
+
+/// The time for which the doctor awaits a replica's first acknowledgement. Replicas send one each
+/// second, and until then a healthy one looks like one that loads its copy.
+const FIRST_ACK: Duration = Duration::from_millis(2_500);
 
 /// The largest number of connections that wait for replicas, for grants and for renewals each. A request that finds all of
 /// them in use shares the next `WAIT` with all others that do.
@@ -233,12 +236,18 @@ impl Backend for Server {
             })?;
             let connecting = self.connect(ConnectionRole::Commands, timeout);
             let (connection, remaining) = measured(self.endpoint.io(), connecting, timeout).await;
-            let (sent_unix, sent) = (time::unix_micros(), self.endpoint.now());
             let connection = connection?;
-            let replies = connection.send_batch(diagnostic_batch(&key), remaining).await?;
-            let (round_trip, (capabilities, _)) =
-                (self.endpoint.now().since(sent), self.endpoint.last_opened());
-            let mut found = parse_diagnostics(&replies, &capabilities, sent_unix, round_trip);
+            let until = self.endpoint.now() + FIRST_ACK;
+            let mut found = loop {
+                let (sent_unix, sent) = (time::unix_micros(), self.endpoint.now());
+                let replies = connection.send_batch(diagnostic_batch(&key), remaining).await?;
+                let (now, (capabilities, _)) = (self.endpoint.now(), self.endpoint.last_opened());
+                let found = parse_diagnostics(&replies, &capabilities, sent_unix, now.since(sent));
+                if !found.awaits_first_ack || now >= until {
+                    break found;
+                }
+                self.endpoint.io().sleep_until(now + FIRST_ACK / 10).await;
+            };
             // The name of a cluster leads to all of its nodes on purpose.
             if found.facts.cluster.is_none() {
                 found.primaries_of_name = self.primaries_of_name().await;
@@ -246,11 +255,8 @@ impl Backend for Server {
             if let Source::Sentinels(watch, _) = &self.endpoint.source {
                 found.sentinels = Some(watch.survey().await?);
             } else if let Some(confirm) = confirm.filter(|it| it.degrades()) {
-                let is_node = found.facts.role.map(|_| found.facts.cluster.is_some());
-                let witness = Witness::without_sentinels(confirm, capabilities.is_proxy(), is_node);
-                let prefix = self.endpoint.detector.prefix();
-                found.degrading =
-                    Some((confirm, take_census(&*connection, witness, prefix, timeout).await?));
+                let (witness, prefix) = (found.witness(confirm), self.endpoint.detector.prefix());
+                found.census = Some(take_census(&*connection, witness, prefix, timeout).await?);
             }
             Ok(Examination::of_server(self.address(), found, confirm))
         })

@@ -1,0 +1,69 @@
+//! The findings on replicas that a witness knows by another address than their primary does.
+//!
+//! A confirmation matches the two lists by address, so it takes such an entry for a further replica.
+
+use super::{ClusterSurvey, Diagnosis, Finding, Replica, diagnosis::SentinelSurvey};
+
+const SUBJECT: &str = "replication";
+
+pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
+    let replicas = &diagnosis.facts.replicas;
+    if let Some(sentinels) = diagnosis.sentinels.as_ref().filter(|_| diagnosis.accepts_connected())
+    {
+        findings.extend(misspelt_by_sentinels(replicas, sentinels));
+    }
+    let Some(cluster) = &diagnosis.cluster else { return };
+    let finding = if diagnosis.census.is_some() { Finding::warning } else { Finding::notice };
+    for id in &cluster.stale {
+        let reason = "the cluster keeps the entry of a former replica (`noaddr`), and never flags \
+                      it as failed: `degrading` waits for it whenever a replica is missing";
+        let remedy = format!("send `CLUSTER FORGET {id}` to every node within a minute");
+        findings.push(finding(SUBJECT, reason, remedy));
+    }
+    if diagnosis.census.is_some() {
+        findings.extend(misspelt_by_cluster(replicas, cluster));
+    }
+}
+
+fn misspelt_by_sentinels(replicas: &[Replica], survey: &SentinelSurvey) -> Option<Finding> {
+    let id = |place: &str| survey.ids.iter().find(|it| is_same(&it.0, place)).map(|it| &it.1);
+    let reached = || survey.priorities.iter().map(|(place, _)| place);
+    let (place, other) = replicas.iter().find_map(|Replica { place, .. }| {
+        let is_listed = reached().any(|it| is_same(it, place));
+        // Sentinels add a replica's new spelling, and keep the old one. Until then, only the port tells.
+        let is_alias = |other: &&String| match is_listed {
+            true => id(other) == id(place),
+            false => other.rsplit(':').next() == place.rsplit(':').next(),
+        };
+        Some((place, reached().filter(|it| !is_among(it, replicas)).find(is_alias)?))
+    })?;
+    let reason = format!(
+        "the primary lists a replica as {place}, and the sentinels list {other}: while another \
+         replica is missing, each write waits up to a second for their next `PING`"
+    );
+    let remedy = "use host names everywhere or nowhere: `replica-announce-ip` on each server, and \
+                  `resolve-hostnames` and `announce-hostnames` on each sentinel; then send \
+                  `SENTINEL RESET` to each sentinel, 30 s apart";
+    Some(Finding::warning(SUBJECT, reason, remedy))
+}
+
+fn misspelt_by_cluster(replicas: &[Replica], survey: &ClusterSurvey) -> Option<Finding> {
+    let place = &replicas.iter().find(|it| !survey.replicas.contains(&it.place))?.place;
+    let other = survey.replicas.iter().find(|it| !is_among(it, replicas))?;
+    let reason = format!(
+        "the primary lists a replica as {place}, and the cluster lists {other}: nothing is \
+         confirmed while it loads a copy"
+    );
+    let remedy = "set `replica-announce-ip` and `replica-announce-port` on each node to its \
+                  address in `CLUSTER NODES`";
+    Some(Finding::warning(SUBJECT, reason, remedy))
+}
+
+fn is_among(place: &str, replicas: &[Replica]) -> bool {
+    replicas.iter().any(|it| is_same(place, &it.place))
+}
+
+/// The primary writes an IPv6 address without brackets.
+fn is_same(one: &str, other: &str) -> bool {
+    one.replace(['[', ']'], "") == other.replace(['[', ']'], "")
+}

@@ -1,0 +1,127 @@
+//! The settings to copy, for a client whose `confirm` does not fit the deployment.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use super::{Diagnosis, Finding, Role};
+use crate::{Confirm, proto::Witness};
+
+const SUBJECT: &str = "settings";
+
+/// The kinds of deployments, each of which has its own form of `confirm`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Deployment {
+    Sentinels,
+    Cluster,
+    Endpoint,
+    /// A proxy, or a cluster of one shard.
+    WithoutWitness,
+}
+
+impl Deployment {
+    /// Returns the deployment, unless the client needs no advice on it.
+    fn to_advise(diagnosis: &Diagnosis) -> Option<Self> {
+        let facts = &diagnosis.facts;
+        // No variable states `Confirm::aof`, so any advice would weaken it.
+        if facts.role != Some(Role::Primary) || facts.waits == Some(false) || diagnosis.awaits_flush
+        {
+            return None;
+        }
+        let is_one_shard = diagnosis.cluster.as_ref().is_some_and(|it| it.shards.len() < 2);
+        // This form takes any witness that there is.
+        let deployment =
+            match diagnosis.witness(Confirm::degrading_after(1, Duration::from_secs(1))) {
+                Witness::Sentinels => Self::Sentinels,
+                Witness::Cluster if !is_one_shard => Self::Cluster,
+                Witness::History => Self::Endpoint,
+                _ => Self::WithoutWitness,
+            };
+        let counts_all = facts.confirmation >= Some(facts.replicas.len() as u64);
+        let fits = counts_all && diagnosis.confirm.is_none_or(|it| deployment.supports(it));
+        (!fits && all_replicas(diagnosis) > 0).then_some(deployment)
+    }
+
+    const fn supports(self, confirm: Confirm) -> bool {
+        match self {
+            _ if !confirm.accepts_connected() => true,
+            Self::Sentinels => true,
+            Self::Cluster => confirm.degrades(),
+            Self::Endpoint => confirm.grace().is_some(),
+            Self::WithoutWitness => false,
+        }
+    }
+}
+
+/// Returns the highest number of replicas that anybody knows of.
+///
+/// Otherwise: the doctor runs while a replica is down, its number is copied, and the replica returns
+/// uncounted. One setting serves a whole cluster, so its largest shard counts.
+fn all_replicas(diagnosis: &Diagnosis) -> usize {
+    let ids = diagnosis.sentinels.iter().flat_map(|it| &it.ids).map(|(_, id)| id);
+    let stated = diagnosis.confirm.map_or(0, |it| it.replica_count() as usize);
+    let own = diagnosis.facts.replicas.len().max(stated).max(ids.collect::<BTreeSet<_>>().len());
+    diagnosis.cluster.iter().flat_map(|it| &it.shards).copied().fold(own, usize::max)
+}
+
+pub(super) fn advises_degrading(diagnosis: &Diagnosis) -> bool {
+    matches!(Deployment::to_advise(diagnosis), Some(Deployment::Cluster | Deployment::Endpoint))
+}
+
+/// Returns the line to copy, and then what else it takes.
+pub(super) fn advise(diagnosis: &Diagnosis) -> Vec<Finding> {
+    let Some(deployment) = Deployment::to_advise(diagnosis) else { return Vec::new() };
+    let (all, connected) = (all_replicas(diagnosis), diagnosis.facts.replicas.len());
+    let replicas = format!("{all} replica{}", if all == 1 { "" } else { "s" });
+    let grace = diagnosis.confirm.and_then(Confirm::grace).map(|it| format!("{}s", it.as_secs()));
+    let (seen, value) = match deployment {
+        Deployment::Sentinels => {
+            (format!("a primary with {replicas} under sentinels"), format!("connected-of:{all}"))
+        }
+        Deployment::Cluster => {
+            (format!("a cluster with {replicas} for each primary"), format!("degrading:{all}"))
+        }
+        Deployment::Endpoint => (
+            format!("one endpoint with {replicas}; add any that is down now"),
+            format!("degrading:{all}:{}", grace.as_deref().unwrap_or("GRACE")),
+        ),
+        Deployment::WithoutWitness => (
+            format!(
+                "a proxy or a single shard with {replicas}, where a dead replica stops all locks"
+            ),
+            all.to_string(),
+        ),
+    };
+    let line = format!("export TAIRLOCK_CONFIRM={value} TAIRLOCK_CONFIRM_WRITES=1");
+    let mut findings = vec![Finding::notice(SUBJECT, format!("this is {seen}"), line)];
+    if deployment == Deployment::Endpoint && grace.is_none() {
+        let reason = "GRACE must exceed the time for which a replaced primary stays reachable, \
+                      which the doctor cannot know";
+        let remedy = "ask your provider, write it as in `60s`, and give locks a TTL of twice that \
+                      plus 10 s; if you have sentinels, connect by `redis-sentinel://` instead";
+        findings.push(Finding::notice(SUBJECT, reason, remedy));
+    }
+    if connected < all {
+        let reason =
+            format!("that number includes missing replicas: the primary has {connected} now");
+        let remedy = match deployment {
+            Deployment::Sentinels => "repair them, or remove retired ones with `SENTINEL RESET`",
+            Deployment::Cluster => {
+                "give each primary that number, or remove retired ones with `CLUSTER FORGET`"
+            }
+            _ => "repair them, and lower the number only for one that is retired",
+        };
+        findings.push(Finding::notice(SUBJECT, reason, remedy));
+    }
+    // A client that degrades already has a finding about this.
+    if advises_degrading(diagnosis)
+        && diagnosis.census.is_none()
+        && diagnosis.facts.min_replicas > Some(0)
+    {
+        let reason = "`degrading` needs a primary that accepts writes without its replicas";
+        findings.push(Finding::notice(
+            SUBJECT,
+            reason,
+            "set `min-replicas-to-write 0` on each server",
+        ));
+    }
+    findings
+}
