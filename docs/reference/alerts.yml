@@ -50,6 +50,37 @@ groups:
         annotations:
           summary: "{{ $labels.name }}: calls fail because of the server; run `tairlock doctor`"
 
+      # An instance that is not ready gets no requests, so only its health checks show that an
+      # outage goes on. `for` exceeds the window, so that a failover of under a minute stays quiet.
+      # It needs a check and a scrape each minute.
+      - alert: TairlockUnhealthy
+        expr: |
+          sum by (job, instance) (increase(tairlock_health_checks_total{outcome="failed"}[2m]))
+          / sum by (job, instance) (increase(tairlock_health_checks_total[2m])) > 0.25
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }}: health checks keep failing; run `tairlock doctor`"
+
+      # If you sweep less often than every 10 minutes, widen both windows to three periods.
+      - alert: TairlockListingFails
+        expr: |
+          sum by (job) (changes(tairlock_listings_total{outcome="failed"}[30m])) > 1
+          unless sum by (job) (increase(tairlock_listings_total{outcome="succeeded"}[30m])) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "unknown outcomes cannot be listed; try `tairlock ls --unknown`"
+
+      - alert: TairlockReplicaUncounted
+        expr: |
+          sum by (job) (
+            increase(tairlock_undercounted_confirmations_total[5m]) > 0
+            or (tairlock_undercounted_confirmations_total > 0
+              unless last_over_time(tairlock_undercounted_confirmations_total[1h] offset 5m)))
+        labels: { severity: warning }
+        annotations:
+          summary: "a primary has more replicas than `confirm` counts; run `tairlock doctor`"
+
       - alert: TairlockReplicasLag
         expr: |
           sum by (job, name) (tairlock:acquires:grown5m{outcome="not_replicated"})

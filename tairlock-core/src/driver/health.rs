@@ -14,6 +14,7 @@ use crate::{
     key::slot::{slot, tag_of_slot},
     op::{Op, Response},
     proto::SingleRequest,
+    telemetry::periodic::HealthCount,
     time::Timestamp,
 };
 
@@ -29,6 +30,7 @@ pub async fn check_health(client: &ClientCore, timeout: Duration) -> Result<(), 
         .into());
     }
     check_open(client)?;
+    let mut count = HealthCount::begin();
     let failed = |error| Error::Backend { key: None, operation: Operation::Acquire, error };
     client.io.check_executor().map_err(failed)?;
     let clock = &client.state.clock;
@@ -37,7 +39,9 @@ pub async fn check_health(client: &ClientCore, timeout: Duration) -> Result<(), 
     let probing = pin!(probe_all(client, deadline));
     let bounded = before(probing, || client.io.sleep_until_on(clock, deadline));
     let checked = Tracked::new(clock, bounded).await.unwrap_or_else(|| Err(failed(late(client))));
-    check_open(client).and(checked)
+    let checked = check_open(client).and(checked);
+    count.on_result(&checked);
+    checked
 }
 
 fn check_open(client: &ClientCore) -> Result<(), Error> {

@@ -1,12 +1,12 @@
-//! [`ConfirmTelemetry`]: the events and the metric of writes that lack replicas.
+//! [`ConfirmTelemetry`]: the events and metrics of confirmations that protect less than they should.
 
 use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::atomic::{AtomicU32, Ordering::Relaxed},
+    sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
+    time::Duration,
 };
 
-use super::metrics;
-use crate::error::shortfall::Shortfall;
+use super::{contained::contained, metrics};
+use crate::{error::shortfall::Shortfall, op::Renewal};
 
 /// The bit of a write that has counted with fewer than all replicas. Each [`Shortfall`] has one too.
 const DEGRADED: u32 = 1 << 31;
@@ -17,6 +17,9 @@ const SINGLE_COPY: u32 = 1 << 30;
 #[derive(Debug, Default)]
 pub struct ConfirmTelemetry {
     logged: AtomicU32,
+    /// The highest number of replicas that was logged as too many.
+    most_listed: AtomicU32,
+    has_warned_of_ttl: AtomicBool,
 }
 
 impl ConfirmTelemetry {
@@ -45,12 +48,30 @@ impl ConfirmTelemetry {
         }
     }
 
+    /// Records that the primary has listed its `replicas`, of which the setting counts `all`.
+    pub fn listed(&self, server: impl Fn() -> String, replicas: u32, all: u32) {
+        if replicas > all {
+            contained(|| {
+                metrics::undercounted(1);
+                if self.most_listed.fetch_max(replicas, Relaxed) < replicas {
+                    tracing::warn!(target: "tairlock", server = server(), replicas, all, "the primary has more replicas than `confirm` counts, so a failover can repeat work; `tairlock doctor` prints the setting");
+                }
+            });
+        }
+    }
+
+    /// Records a `renewal` on a server where a lost replica stops all renewals for `grace`.
+    pub fn renewing(&self, renewal: &Renewal, grace: Duration) {
+        let ttl = renewal.ttl.as_duration();
+        // A third of the TTL has passed when a renewal first misses the replica.
+        if ttl - ttl / 3 <= grace && !self.has_warned_of_ttl.swap(true, Relaxed) {
+            contained(|| {
+                tracing::warn!(target: "tairlock", key = %renewal.key, ?ttl, ?grace, "this lease cannot outlast the grace period, so the loss of a replica ends it; set its `ttl` to twice the period plus 10 s");
+            });
+        }
+    }
+
     fn is_new(&self, bit: u32) -> bool {
         self.logged.fetch_or(bit, Relaxed) & bit == 0
     }
-}
-
-/// A subscriber or recorder that panics must not fail the writes that share the connection.
-fn contained(record: impl FnOnce()) {
-    _ = catch_unwind(AssertUnwindSafe(record));
 }

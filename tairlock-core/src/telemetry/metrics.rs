@@ -14,6 +14,7 @@ use std::{
 };
 
 use super::{
+    contained::contained,
     labels,
     recorders::{
         Gauge, Key, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge,
@@ -34,6 +35,9 @@ const RENEWALS: &str = "tairlock_renewals_total";
 const MARGIN: &str = "tairlock_renewal_margin_seconds";
 const LOSSES: &str = "tairlock_losses_total";
 const DEGRADED: &str = "tairlock_degraded_confirmations_total";
+const UNDERCOUNTED: &str = "tairlock_undercounted_confirmations_total";
+const HEALTH_CHECKS: &str = "tairlock_health_checks_total";
+const LISTINGS: &str = "tairlock_listings_total";
 const RUNS: &str = "tairlock_runs_total";
 const UPDATES: &str = "tairlock_updates_total";
 const ATTEMPTS: &str = "tairlock_update_attempts";
@@ -66,6 +70,34 @@ pub fn describe() {
     describe_counter(UPDATES, Unit::Count, "Updates of a value, by what came of them.");
     describe_histogram(ATTEMPTS, Unit::Count, "How many writes an update tried.");
     describe_histogram(CONFLICTS, Unit::Count, "How many of them found the value changed.");
+    describe_counter(UNDERCOUNTED, Unit::Count, "Confirmations that found uncounted replicas.");
+    describe_counter(HEALTH_CHECKS, Unit::Count, "Health checks, by their outcome.");
+    describe_counter(LISTINGS, Unit::Count, "Listings of records, by their outcome.");
+    // To Prometheus, the first sample of a series is no increase.
+    contained(|| {
+        undercounted(0);
+        for has_succeeded in [false, true] {
+            health_checks(has_succeeded, 0);
+            listings(has_succeeded, 0);
+        }
+    });
+}
+
+pub(super) fn undercounted(count: u64) {
+    counter(&Key::new(UNDERCOUNTED, &std::iter::empty())).increment(count);
+}
+
+pub(super) fn health_checks(has_succeeded: bool, count: u64) {
+    counter(&by_success(HEALTH_CHECKS, has_succeeded)).increment(count);
+}
+
+pub(super) fn listings(has_succeeded: bool, count: u64) {
+    counter(&by_success(LISTINGS, has_succeeded)).increment(count);
+}
+
+fn by_success(metric: &'static str, has_succeeded: bool) -> Key {
+    let outcome = if has_succeeded { "succeeded" } else { "failed" };
+    Key::new(metric, &std::iter::once(("outcome", outcome)))
 }
 
 /// Counts confirmations by fewer than all replicas. Locks of any name share one, so it has no label.

@@ -11,6 +11,12 @@ pub const fn describe() {}
 
 pub(super) const fn degraded(_count: u64) {}
 
+pub(super) const fn undercounted(_count: u64) {}
+
+pub(super) const fn health_checks(_has_succeeded: bool, _count: u64) {}
+
+pub(super) const fn listings(_has_succeeded: bool, _count: u64) {}
+
 #[derive(Debug, Default)]
 pub(super) struct GaugeGuard;
 

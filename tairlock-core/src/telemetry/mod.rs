@@ -6,6 +6,7 @@
 
 mod acquire;
 mod confirm;
+mod contained;
 mod deployment;
 mod labels;
 mod lease;
@@ -15,6 +16,7 @@ mod metrics;
 mod metrics_noop;
 pub mod misuse;
 pub(crate) mod once;
+pub(crate) mod periodic;
 #[cfg(any(feature = "metrics", feature = "metrics-025"))]
 mod recorders;
 mod run_count;

@@ -17,7 +17,7 @@ impl Client {
     ///
     /// The check acquires and releases a lock of its own, with the client's `confirm`. That takes two round trips, and more
     /// with `confirm`. In a cluster it does so on every primary, and fails if one of them fails. Of a quorum, enough servers must
-    /// agree. The lock appears in no span and no metric.
+    /// agree. The check has no span, and counts only in `tairlock_health_checks_total`.
     ///
     /// The key begins with the client's prefix and `tairlock:probe:`, so the server's user needs access to such keys.
     ///
@@ -50,6 +50,8 @@ impl Client {
     /// The doctor reads the server's settings by `INFO` and `CONFIG GET`, and names those that this client's user may not
     /// see. Of a quorum, all servers are examined. It then takes, renews and releases a lock with this client's `confirm`,
     /// and tries each other feature once. That takes about 35 round trips.
+    ///
+    /// If the client's `confirm` is missing or does not fit the replicas, the findings about `settings` have the value to copy.
     ///
     /// In a cluster, the doctor does this for every primary, and each finding names the primaries that it concerns. If the client was
     /// given one node by `redis://`, only that node is examined, and a notice says so.

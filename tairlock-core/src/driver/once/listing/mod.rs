@@ -19,7 +19,7 @@ use crate::{
     once::{OnceOptions, OnceRun, OnceStatus, RECORD_SUFFIX, Rerun, UnknownPage},
     op::{Op, Response},
     options::LockOptions,
-    telemetry::once::log_unreadable_records,
+    telemetry::{once::log_unreadable_records, periodic::count_listing},
 };
 
 /// The number of records that are read at the same time.
@@ -147,9 +147,24 @@ impl RecordScan {
         &mut self,
         read: &impl Fn(Vec<u8>) -> F,
     ) -> Result<Option<Step<T>>, Error> {
-        if self.cursor.as_ref().is_some_and(Cursor::has_ended) {
+        if self.has_ended() {
             return Ok(None);
         }
+        let step = self.read_next_keys(read).await;
+        if step.is_err() || self.has_ended() {
+            count_listing(&step);
+        }
+        step.map(Some)
+    }
+
+    fn has_ended(&self) -> bool {
+        self.cursor.as_ref().is_some_and(Cursor::has_ended)
+    }
+
+    async fn read_next_keys<T: Send, F: Future<Output = Read<T>> + Send>(
+        &mut self,
+        read: &impl Fn(Vec<u8>) -> F,
+    ) -> Result<Step<T>, Error> {
         let (is_first, cursor) = (self.cursor.is_none(), self.cursor.take());
         let mut advanced = self.advance(cursor).await;
         // A connection that broke while it was idle fails once.
@@ -177,7 +192,7 @@ impl RecordScan {
             }
         }
         self.cursor = Some(cursor);
-        Ok(Some(step))
+        Ok(step)
     }
 
     /// As [`Cursor::advance`], from the beginning if there is no `cursor`.
