@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::{
     Confirm, Expiry, Key,
     scope::reentrancy::confirm_of_runs,
-    telemetry::misuse::{log_created_with_keep, log_unconfirmed_write},
+    telemetry::misuse::{log_created_with_keep, log_nothing_to_confirm_by, log_unconfirmed_write},
     value::{ValueRequest, WriteConfirm},
 };
 
@@ -21,6 +21,9 @@ pub(crate) struct WritePolicy {
 
 impl WritePolicy {
     pub(super) fn new(confirm: Option<Confirm>, confirm_writes: Option<bool>) -> Self {
+        if confirm.is_none() && confirm_writes == Some(true) {
+            log_nothing_to_confirm_by();
+        }
         Self { confirm, confirm_writes, ..Self::default() }
     }
 

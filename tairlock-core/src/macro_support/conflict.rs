@@ -8,7 +8,8 @@ use crate::{Error, Key};
 ///
 /// `#[optimistic_retry]` without a key repeats a call whose error is a conflict. If the function's
 /// error type implements this trait, that decides. Any other [`std::error::Error`] is a conflict if
-/// one of its sources is.
+/// one of its sources is. If such an error follows a conflict and does not show it, a warning is
+/// logged once. Implement this trait where that is intended.
 ///
 /// ```
 /// # extern crate tairlock_core as tairlock;
@@ -66,8 +67,14 @@ impl<E: AsRef<dyn StdError + Send + Sync>> IsConflict for E {
     }
 }
 
-/// Returns `Some` if a result is a conflict, with the key if the error names it.
-pub type FindConflict<T> = fn(&T) -> Option<Option<Key>>;
+/// The way to recognise the conflicts among results of the type `T`.
+#[derive(Debug)]
+pub struct FindConflict<T> {
+    /// Returns `Some` if a result is a conflict, with the key if the error names it.
+    pub(super) find: fn(&T) -> Option<Option<Key>>,
+    /// Returns whether a result is an error whose type may have lost a conflict by mistake.
+    pub(super) may_hide: fn(&T) -> bool,
+}
 
 /// Chooses how the conflicts among results of the type `T` are recognised.
 ///
@@ -100,7 +107,12 @@ impl<T, E: IsConflict> Conflicts<Result<T, E>> {
     /// Asks the error itself.
     #[must_use]
     pub fn finder(&self) -> FindConflict<Result<T, E>> {
-        |output| Some(output.as_ref().err().filter(|error| error.is_conflict())?.key().cloned())
+        FindConflict {
+            find: |output| {
+                Some(output.as_ref().err().filter(|error| error.is_conflict())?.key().cloned())
+            },
+            may_hide: |_| false,
+        }
     }
 }
 
@@ -108,7 +120,10 @@ impl<T, E: StdError + 'static> Conflicts<Result<T, E>, 1> {
     /// Searches the sources of the error.
     #[must_use]
     pub fn finder(&self) -> FindConflict<Result<T, E>> {
-        |output| Some(conflict_in(output.as_ref().err()?)?.cloned())
+        FindConflict {
+            find: |output| Some(conflict_in(output.as_ref().err()?)?.cloned()),
+            may_hide: Result::is_err,
+        }
     }
 }
 
@@ -116,7 +131,10 @@ impl<T, E: Deref<Target: DynError>> Conflicts<Result<T, E>, 2> {
     /// Searches the error behind a pointer, and its sources.
     #[must_use]
     pub fn finder(&self) -> FindConflict<Result<T, E>> {
-        |output| Some(conflict_in(output.as_ref().err()?.as_error())?.cloned())
+        FindConflict {
+            find: |output| Some(conflict_in(output.as_ref().err()?.as_error())?.cloned()),
+            may_hide: |_| false,
+        }
     }
 }
 
@@ -127,7 +145,7 @@ impl<T> Conflicts<T, 3> {
     where
         T: AsConflict,
     {
-        |_| None
+        FindConflict { find: |_| None, may_hide: |_| false }
     }
 }
 

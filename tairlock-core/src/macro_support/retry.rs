@@ -3,11 +3,17 @@
 //! The bounds decide which results are failures, how the function returns an error, and how each attempt gets its
 //! arguments.
 
+use std::panic::Location;
+
 use super::conflict::FindConflict;
 use crate::{
     Error, Key,
     lease::effects::Phase,
-    scope::effects::{advance, report_fallback, reported},
+    scope::{
+        effects::{advance, report_fallback, reported},
+        retried::RetriedConflicts,
+    },
+    telemetry::misuse::log_hidden_conflict,
 };
 
 /// A result that can carry the error of an update.
@@ -70,31 +76,33 @@ pub struct RetryPolicy<T, O> {
     is_under_once: bool,
     /// Returns `Some` if the body failed or met a conflict, with the key of the conflict if it is known.
     failure_of: fn(&T) -> Option<Option<Key>>,
+    /// As in [`FindConflict`].
+    may_hide: fn(&T) -> bool,
 }
 
 /// Returns the policy of a body that changes a value.
 #[must_use]
 pub fn update<T: FromUpdateError>() -> RetryPolicy<T, fn(Error) -> T> {
-    RetryPolicy { on_error: T::from_error, is_under_once: false, failure_of: failure }
+    update_or_else(T::from_error)
 }
 
 /// Returns the policy of a body that changes a value, where `on_error` maps an error to the result.
 pub fn update_or_else<T: IsFailure, O: FnOnce(Error) -> T>(on_error: O) -> RetryPolicy<T, O> {
-    RetryPolicy { on_error, is_under_once: false, failure_of: failure }
+    RetryPolicy { on_error, is_under_once: false, failure_of: failure, may_hide: |_| false }
 }
 
 /// Returns the policy of a body that reads and writes by itself.
 #[must_use]
 pub fn repeat<T: FromUpdateError>(conflict: FindConflict<T>) -> RetryPolicy<T, fn(Error) -> T> {
-    RetryPolicy { on_error: T::from_error, is_under_once: false, failure_of: conflict }
+    repeat_or_else(T::from_error, conflict)
 }
 
 /// Returns the policy of a body that reads and writes by itself, where `on_error` maps an error to the result.
 pub fn repeat_or_else<T, O: FnOnce(Error) -> T>(
     on_error: O,
-    conflict: FindConflict<T>,
+    FindConflict { find, may_hide }: FindConflict<T>,
 ) -> RetryPolicy<T, O> {
-    RetryPolicy { on_error, is_under_once: false, failure_of: conflict }
+    RetryPolicy { on_error, is_under_once: false, failure_of: find, may_hide }
 }
 
 fn failure<T: IsFailure>(output: &T) -> Option<Option<Key>> {
@@ -127,11 +135,16 @@ impl<T, O: FnOnce(Error) -> T> RetryPolicy<T, O> {
     ///
     /// # Errors
     /// The key of the conflict; `None` if the error names no key.
-    pub fn without_conflict(&self, output: T) -> Result<T, Option<Key>> {
-        match (self.failure_of)(&output) {
-            Some(key) => Err(key),
-            None => Ok(output),
+    #[track_caller]
+    pub fn without_conflict(&self, output: T, met: &RetriedConflicts) -> Result<T, Option<Key>> {
+        if let Some(key) = (self.failure_of)(&output) {
+            return Err(key);
         }
+        // It is not retried, because the body may have made a refusal of the conflict on purpose.
+        if (self.may_hide)(&output) && met.ends_in_conflict() {
+            log_hidden_conflict(Location::caller());
+        }
+        Ok(output)
     }
 }
 

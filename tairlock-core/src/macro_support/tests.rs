@@ -57,9 +57,10 @@ fn only_err_and_none_keep_an_update_unwritten() {
 fn only_a_conflict_repeats_the_body() {
     let policy = retry::repeat::<Result<(), Error>>(super::conflict::Conflicts::NEW.finder());
     let conflict = Error::Conflict { key: key(), expected: Some(1), found: Some(2) };
-    assert_eq!(policy.without_conflict(Err(conflict)).unwrap_err(), Some(key()));
-    assert!(matches!(policy.without_conflict(Err(Error::Closed)), Ok(Err(Error::Closed))));
-    assert!(matches!(policy.without_conflict(Ok(())), Ok(Ok(()))));
+    let met = &crate::scope::retried::RetriedConflicts::begin();
+    assert_eq!(policy.without_conflict(Err(conflict), met).unwrap_err(), Some(key()));
+    assert!(matches!(policy.without_conflict(Err(Error::Closed), met), Ok(Err(Error::Closed))));
+    assert!(matches!(policy.without_conflict(Ok(()), met), Ok(Ok(()))));
 }
 
 #[test]

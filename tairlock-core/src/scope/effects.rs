@@ -28,9 +28,7 @@ pub(crate) fn reported(error: Error) -> Error {
         effects.failed_calls += 1;
         effects.is_marked_by_library |= is_ambiguous;
     });
-    if error.is_conflict() {
-        retried::note_conflict();
-    }
+    retried::note_error(error.is_conflict());
     error
 }
 
@@ -107,8 +105,8 @@ impl OpenWrite {
 
     /// Reports that the caller is getting its answer, or that the write was withdrawn. A second call does nothing.
     pub(crate) fn end(&mut self, is_committed: bool) {
-        if is_committed && !self.runs.is_empty() {
-            retried::note_commit();
+        if is_committed {
+            retried::note_commit(!self.runs.is_empty());
         }
         for run in self.runs.drain(..) {
             run.with_effects(|effects| {

@@ -111,8 +111,8 @@ impl Body {
 
     /// As [`Body::without_value`], for a loop that withdraws the `conflicts` which it retries.
     #[must_use]
-    pub fn of_retry(max_attempts: u32, conflicts: Option<RetriedConflicts>) -> Self {
-        Self { conflicts, ..Self::without_value(max_attempts) }
+    pub fn of_retry(max_attempts: u32, conflicts: RetriedConflicts) -> Self {
+        Self { conflicts: Some(conflicts), ..Self::without_value(max_attempts) }
     }
 
     /// Runs `compute`, which calls or polls the body. `F` is the type of the body's closure or future.

@@ -1,5 +1,5 @@
-//! [`RetriedConflicts`]: the conflicts that `#[optimistic_retry]` without a key hides from the body
-//! around it.
+//! [`RetriedConflicts`]: the conflicts that `#[optimistic_retry]` without a key meets, and hides
+//! from the body around it.
 
 use std::{
     cell::RefCell,
@@ -26,24 +26,31 @@ pub struct RetriedConflicts(Arc<(Vec<Lease>, Mutex<Attempt>)>);
 struct Attempt {
     conflicts: usize,
     has_committed: bool,
+    /// Whether no commit and no other error has followed the last conflict.
+    ends_in_conflict: bool,
 }
 
 impl RetriedConflicts {
-    /// Begins a retry loop. Returns `None` outside of a run, where no report counts.
+    /// Begins a retry loop.
     #[must_use]
-    pub fn begin() -> Option<Self> {
+    pub fn begin() -> Self {
         let mut runs = Vec::new();
         // A lease that was entered twice gets each report twice, so it is listed twice.
         for_each_held(|lease| {
             runs.extend(lease.with_effects(|it| it.is_run).then(|| lease.clone()))
         });
-        (!runs.is_empty()).then(|| Self(Arc::new((runs, Mutex::default()))))
+        Self(Arc::new((runs, Mutex::default())))
+    }
+
+    /// Returns whether the present attempt has met a conflict, and has not gone on after it.
+    pub(crate) fn ends_in_conflict(&self) -> bool {
+        self.with_attempt(|it| it.ends_in_conflict)
     }
 
     /// Ends an attempt that has returned a conflict. If it has committed a write, its conflict has
     /// cut work in half, and stays a failed call.
     pub fn withdraw(&self) {
-        let Attempt { conflicts, has_committed } = self.with_attempt(std::mem::take);
+        let Attempt { conflicts, has_committed, .. } = self.with_attempt(std::mem::take);
         let (runs, _) = &*self.0;
         for run in runs.iter().filter(|_| !has_committed) {
             run.with_effects(|it| it.failed_calls = it.failed_calls.saturating_sub(conflicts));
@@ -62,19 +69,27 @@ impl RetriedConflicts {
     }
 }
 
-/// Notes a reported conflict. It belongs to the innermost loop alone, so it is withdrawn only once.
-pub(super) fn note_conflict() {
+/// Notes a reported error. A conflict belongs to the innermost loop alone, so it is withdrawn only once.
+pub(super) fn note_error(is_conflict: bool) {
     _ = POLLED.try_with(|all| {
         if let Some(innermost) = all.borrow().last() {
-            innermost.with_attempt(|it| it.conflicts += 1);
+            innermost.with_attempt(|it| {
+                it.conflicts += usize::from(is_conflict);
+                it.ends_in_conflict = is_conflict;
+            });
         }
     });
 }
 
 /// Notes a commit in all attempts that are being polled.
-pub(super) fn note_commit() {
+pub(super) fn note_commit(is_in_run: bool) {
     _ = POLLED.try_with(|all| {
-        all.borrow().iter().for_each(|each| each.with_attempt(|it| it.has_committed = true));
+        for each in all.borrow().iter() {
+            each.with_attempt(|it| {
+                it.has_committed |= is_in_run;
+                it.ends_in_conflict = false;
+            });
+        }
     });
 }
 

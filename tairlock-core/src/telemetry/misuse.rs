@@ -1,6 +1,13 @@
 //! Events that point to a likely mistake in the program.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::{
+    collections::BTreeSet,
+    panic::Location,
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use crate::Key;
 
@@ -34,6 +41,26 @@ pub(crate) fn log_unconfirmed_write(key: &Key) {
     );
 }
 
+/// Logs that a client has `confirm_writes`, and no `confirm` for it to apply.
+pub(crate) fn log_nothing_to_confirm_by() {
+    tracing::warn!(
+        target: "tairlock",
+        "`confirm_writes` has no effect without `confirm`; set that or TAIRLOCK_CONFIRM, whose value `tairlock doctor` prints"
+    );
+}
+
+/// Logs, once for each function, that its error does not show the conflict that its body has met.
+pub(crate) fn log_hidden_conflict(location: &'static Location<'static>) {
+    static LOGGED: Mutex<BTreeSet<&Location<'_>>> = Mutex::new(BTreeSet::new());
+    let is_new = LOGGED.lock().unwrap_or_else(PoisonError::into_inner).insert(location);
+    if is_new {
+        tracing::warn!(
+            target: "tairlock", %location,
+            "a conflict was not retried, because the function's error does not show it; return the `tairlock::Error` from its `source`, or implement `IsConflict`"
+        );
+    }
+}
+
 /// Logs that a write which keeps the expiry has found no value at `key`.
 pub(crate) fn log_created_with_keep(key: &Key) {
     tracing::warn!(
@@ -62,7 +89,7 @@ pub fn log_pool_tests_connections() {
 }
 
 /// Logs that a caller has dropped the body of the function or layer `name`, which has no `on_cancel`.
-pub(crate) fn log_dropped_body(name: &str, location: &std::panic::Location<'_>) {
+pub(crate) fn log_dropped_body(name: &str, location: &Location<'_>) {
     tracing::warn!(
         target: "tairlock", name, %location,
         "a caller dropped a body that had begun: its lock is released, although a write that it has sent may still take effect; set `on_cancel` to `finish`, or to `drop` if that is harmless"

@@ -104,7 +104,7 @@ impl Model {
                     break policy.on_error(error);
                 }
                 let output = #attempt;
-                match policy.without_conflict(output) {
+                match policy.without_conflict(output, &retry_loop.conflicts) {
                     #private::Ok(output) => break output,
                     #private::Err(key) => {
                         if let #private::Err(error) = retry_loop.backoff(key) #end {

@@ -142,7 +142,8 @@ pub struct RetryLoop {
     budget: Result<proto::RetryBudget, ConfigError>,
     attempts: u32,
     clock: Clock,
-    conflicts: Option<RetriedConflicts>,
+    /// The conflicts of the present attempt.
+    pub conflicts: RetriedConflicts,
 }
 
 /// Returns the retry loop of a body that may run `attempts` times within `timeout`.
@@ -175,7 +176,7 @@ impl RetryLoop {
     pub fn backoff(&mut self, key: Option<Key>) -> Result<(), Error> {
         let budget = self.budget.as_mut().map_err(|error| error.clone())?;
         let at = budget.after_conflict(self.clock.now(), key)?;
-        self.conflicts.iter().for_each(RetriedConflicts::withdraw);
+        self.conflicts.withdraw();
         if self.clock.now() < at {
             sleep_until(&self.clock, at);
         }
