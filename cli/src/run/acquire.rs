@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use tairlock::{Client, Error, Lock, Once};
+use tairlock_core::Label;
 use tokio::time::{sleep, timeout};
 
 use super::turn::Turn;
@@ -102,9 +103,12 @@ pub(super) async fn report_busy(arguments: &RunArguments, client: &Client, waite
     report(&format!("lock \"{}\" {state}{held}; {remedy}", shown(key)));
 }
 
-/// Returns the names of the holders, and whether the key never expires; `None` if the lock is free or cannot be read.
+/// Returns the names of the holders, and whether the key never expires; `None` if no other process holds the lock, or it cannot be read.
 async fn holders(client: &Client, key: &[u8]) -> Option<(String, bool)> {
     let status = client.status(key).await.ok()?;
-    let never_expires = status.holders().first()?.remaining().is_none();
+    // This process's own grant is in the key while it waits for the replicas.
+    let own = Label::from_process();
+    let rival = status.holders().iter().find(|it| it.label() != own.text())?;
+    let never_expires = rival.remaining().is_none();
     Some((LockRecord::new(None, key, &status).holders_text(), never_expires))
 }

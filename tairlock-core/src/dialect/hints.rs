@@ -15,7 +15,7 @@ pub(super) fn hint(error: &BackendError, op: OpKind, index: usize, key: &Key) ->
         BackendErrorKind::WrongType if is_value => {
             // The key may be the record of a payment, which another client has stored as another type.
             "if tairlock has written the key, leave `command_set` (TAIRLOCK_COMMAND_SET) unset, or give all of its clients \
-             the same `command_set`; otherwise use another key, or a prefix of your own"
+             the same `command_set` (`tair` if a proxy hides Tair's commands); otherwise use another key, or a prefix of your own"
         }
         BackendErrorKind::WrongType => {
             "a lock needs a key of its own; use another key, or a prefix of your own"

@@ -31,7 +31,8 @@ pub fn scan(cursor: u64, pattern: &[u8]) -> Batch {
 /// Parses the reply to [`scan`]: the cursor of the next page, which is [`SCAN_START`] after the last one, and the keys.
 ///
 /// # Errors
-/// The server's error, or [`BackendErrorKind::UnexpectedReply`].
+/// The server's error, or [`BackendErrorKind::UnexpectedReply`]. [`BackendErrorKind::Unsupported`] for
+/// the pages of several shards, as Envoy sends them, because no single cursor continues those.
 pub fn parse_scan(reply: Option<Reply>) -> Result<(u64, Vec<Vec<u8>>), BackendError> {
     let unexpected = || BackendError::new(BackendErrorKind::UnexpectedReply, "no page of keys");
     let parts = match reply {
@@ -39,6 +40,10 @@ pub fn parse_scan(reply: Option<Reply>) -> Result<(u64, Vec<Vec<u8>>), BackendEr
         Some(Reply::Array(parts)) => parts,
         _ => return Err(unexpected()),
     };
+    if parts.len() > 2 {
+        let text = "a proxy has answered SCAN for several shards at once";
+        return Err(BackendError::new(BackendErrorKind::Unsupported, text));
+    }
     let mut parts = parts.into_iter();
     let (Some(Reply::Bytes(cursor)), Some(Reply::Array(keys))) = (parts.next(), parts.next())
     else {
@@ -136,6 +141,14 @@ mod tests {
         let page = Reply::Array(vec![bytes("17"), Reply::Array(vec![bytes("a"), bytes("b")])]);
         assert_eq!(parse_scan(Some(page)).unwrap(), (17, vec![b"a".to_vec(), b"b".to_vec()]));
         assert!(parse_scan(Some(Reply::Array(vec![bytes("x")]))).is_err());
+    }
+
+    #[test]
+    fn pages_of_several_shards_are_refused() {
+        let page =
+            |key: &str| [Reply::Bytes("0".into()), Reply::Array(vec![Reply::Bytes(key.into())])];
+        let error = parse_scan(Some(Reply::Array([page("a"), page("b")].concat()))).unwrap_err();
+        assert!(explain_scan(error).to_string().contains("list by a client of each server"));
     }
 
     #[test]

@@ -274,7 +274,7 @@ impl fmt::Display for Error {
             ),
             Self::Closed => write!(
                 f,
-                "the client is closed or shutting down; retry on another instance, or close it after its last use"
+                "the client is closed or shutting down; retry on another instance, or close it after its last use; after a fork, build a new one"
             ),
         }
     }
@@ -329,6 +329,27 @@ impl Error {
     }
 
     /// Returns whether the same call may succeed a little later.
+    ///
+    /// That does not say that nothing was done. After [`Lost`](Self::Lost), the body may have run
+    /// in part or to its end, so leave that error out unless the work may be repeated:
+    ///
+    /// ```
+    /// # extern crate tairlock_core as tairlock;
+    /// # use std::{thread::sleep, time::Duration};
+    /// # fn credit() -> Result<(), tairlock::Error> { Ok(()) }
+    /// fn credit_with_retries() -> Result<(), tairlock::Error> {
+    ///     for _ in 0..3 {
+    ///         match credit() {
+    ///             Err(error) if error.is_transient() && !error.is_lost() => {
+    ///                 sleep(Duration::from_secs(1));
+    ///             }
+    ///             result => return result,
+    ///         }
+    ///     }
+    ///     credit()
+    /// }
+    /// # credit_with_retries().unwrap();
+    /// ```
     #[must_use]
     pub const fn is_transient(&self) -> bool {
         match self {

@@ -1,6 +1,9 @@
 //! [`OnceRun`]: the description of a run in its record.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{
+    fmt,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
@@ -10,7 +13,7 @@ const RESERVED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 /// The run that wrote a record of `once`. In a record of release 0.1.2, every part but the [`id`](Self::id) is `None`.
 ///
 /// Two values are equal if those parts are. Compare the ids to tell runs apart.
-#[derive(Clone, Debug, Default, Eq)]
+#[derive(Clone, Default, Eq)]
 pub struct OnceRun {
     /// A random number that no other run has.
     pub(crate) id: Option<u64>,
@@ -96,6 +99,20 @@ impl OnceRun {
             }
         }
         run
+    }
+}
+
+/// Shows the id as [`OnceRun::id`] does, so that it can be copied from a log to `--run`.
+impl fmt::Debug for OnceRun {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OnceRun")
+            .field("id", &self.id())
+            .field("name", &self.name)
+            .field("holder", &self.holder)
+            .field("began", &self.began)
+            .field("fingerprint", &self.fingerprint)
+            .field("resolved_by", &self.resolved_by)
+            .finish_non_exhaustive()
     }
 }
 

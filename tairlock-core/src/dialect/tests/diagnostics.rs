@@ -91,3 +91,8 @@ fn listing_reads_256_bytes_of_a_value_and_reports_a_refusal() {
     assert_eq!(words(&key_state(b"k")[0]), "GETRANGE k 0 255");
     fails(parse_scan(Some(error("NOPERM no scan"))), BackendErrorKind::Permission, "no scan");
 }
+
+#[test]
+fn time_of_envoy_is_ignored() {
+    assert_eq!(facts(&[("TIME", word("7", &[bytes("7000900")]))]).clock, None);
+}

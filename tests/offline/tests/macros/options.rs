@@ -82,7 +82,7 @@ async fn on_busy_skip_keeps_other_errors() {
     assert!(matches!(result(&closed).await, Err(Error::Closed)));
     assert_eq!(
         or_else(&closed).await.unwrap(),
-        "the client is closed or shutting down; retry on another instance, or close it after its last use"
+        "the client is closed or shutting down; retry on another instance, or close it after its last use; after a fork, build a new one"
     );
     assert_eq!(option(&closed).await, None, "the body did not run");
 
