@@ -6,6 +6,7 @@ mod addresses;
 mod commands;
 mod containers;
 mod disruption;
+mod doctor;
 mod documented;
 mod fixtures;
 mod formats;

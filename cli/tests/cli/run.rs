@@ -327,3 +327,14 @@ fn record_has_a_line_of_its_own_and_names_the_signal() {
     );
     assert!(killed.stderr.contains(r#""exit_code":137,"signal":9"#), "{killed:?}");
 }
+
+#[test]
+fn own_unconfirmed_grant_is_no_rival() {
+    let (_server, cli) = server();
+    let ended =
+        cli.output(&["run", "job", "--confirm", "degrading:1:60s", "--wait", "2s", "--", "true"]);
+    assert!(
+        ended.stderr.contains("grace period") && !ended.stderr.contains("held by"),
+        "{ended:?}"
+    );
+}

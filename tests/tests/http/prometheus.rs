@@ -58,7 +58,7 @@ async fn check_scrape(framework: Framework) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn scrape_shows_all_documented_metrics() {
-    assert_eq!(documented::metrics().len(), 14, "a row of the table was not parsed");
+    assert_eq!(documented::metrics().len(), 17, "a row of the table was not parsed");
     let [axum, actix] =
         FRAMEWORKS.map(|framework| tokio::spawn(with_timeout(check_scrape(framework))));
     axum.await.expect("axum's");

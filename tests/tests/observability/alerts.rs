@@ -33,11 +33,14 @@ const INCIDENTS: [(&str, &[&str], bool); 10] = [
     ("conflicts", &["ValueContended"], false),
 ];
 
-/// The alert whose incident needs real replicas, and happens in a test of leases.
-const DEGRADED: &str = "ConfirmationDegraded";
+// The alerts whose incidents need real servers, and happen in other tests.
+pub(crate) const DEGRADED: &str = "ConfirmationDegraded";
+pub(crate) const UNCOUNTED: &str = "ReplicaUncounted";
+pub(crate) const UNHEALTHY: &str = "Unhealthy";
+pub(crate) const LISTING_FAILS: &str = "ListingFails";
 
 /// The value of each series.
-type Scrape = BTreeMap<String, String>;
+pub(crate) type Scrape = BTreeMap<String, String>;
 
 /// A process of a service. All share one recorder, so each has its own name in the metrics.
 #[derive(Clone)]
@@ -134,7 +137,11 @@ impl Instance {
 
 /// Returns a test for `promtool`. Each scrape is repeated for its number of minutes. Each check has
 /// a query for alerts, its minute, and all that it must find.
-fn case(name: &str, scrapes: &[(&Scrape, usize)], checks: &[(&str, u32, &[&str])]) -> Value {
+pub(crate) fn case(
+    name: &str,
+    scrapes: &[(&Scrape, usize)],
+    checks: &[(&str, u32, &[&str])],
+) -> Value {
     let all: BTreeSet<_> = scrapes.iter().flat_map(|(scrape, _)| scrape.keys()).collect();
     let input = all.into_iter().map(|series| {
         let values = scrapes.iter().flat_map(|(scrape, minutes)| {
@@ -158,10 +165,10 @@ fn case(name: &str, scrapes: &[(&Scrape, usize)], checks: &[(&str, u32, &[&str])
     })
 }
 
-const NOW: &str = "ALERTS{alertstate='firing'}";
-const EVER: &str = "last_over_time(ALERTS{alertstate='firing'}[1h])";
+pub(crate) const NOW: &str = "ALERTS{alertstate='firing'}";
+pub(crate) const EVER: &str = "last_over_time(ALERTS{alertstate='firing'}[1h])";
 
-fn evaluate(cases: &[Value]) {
+pub(crate) fn evaluate(cases: &[Value]) {
     let promtool = Binary::Promtool.find().unwrap_or_else(|error| panic!("{error}"));
     let file = tempfile::NamedTempFile::new().expect("a file");
     fs::write(&file, json!({ "rule_files": [RULES], "tests": cases }).to_string())
@@ -175,20 +182,23 @@ fn evaluate(cases: &[Value]) {
     );
 }
 
-/// Checks that the `scraped` text of the first degraded confirmations raises their alert.
-pub(crate) fn assert_degradation_alerts(scraped: &str) {
-    let samples = scraped.lines().filter(|it| it.starts_with("tairlock_degraded"));
+/// Checks that the first counts of `metric` in the `scraped` text raise `alert`.
+pub(crate) fn assert_alerts(scraped: &str, metric: &str, alert: &str) {
+    let samples = scraped.lines().filter(|it| it.starts_with(metric));
     let samples = samples.filter_map(|it| it.split_once(' '));
     let after: Scrape = samples.map(|(series, value)| (series.into(), value.into())).collect();
     let at_zero: Scrape = after.keys().map(|series| (series.clone(), "0".into())).collect();
-    let checks = [(EVER, 5, &[][..]), (NOW, 6, &[DEGRADED]), (NOW, 12, &[])];
-    evaluate(&[at_zero, Scrape::new()].map(|it| case(DEGRADED, &[(&it, 6), (&after, 7)], &checks)));
+    let checks = [(EVER, 5, &[][..]), (NOW, 6, &[alert]), (NOW, 12, &[])];
+    evaluate(&[at_zero, Scrape::new()].map(|it| case(alert, &[(&it, 6), (&after, 7)], &checks)));
 }
 
 #[tokio::test]
 async fn each_rule_fires_at_the_first_incident_and_ends_after_it() {
     recorder::listen();
-    let (mut cases, mut fired) = (Vec::new(), BTreeSet::from(["LockNotReleased", DEGRADED]));
+    let (mut cases, mut fired) = (
+        Vec::new(),
+        BTreeSet::from(["LockNotReleased", DEGRADED, UNCOUNTED, UNHEALTHY, LISTING_FAILS]),
+    );
     for (incident, alerts, fires_unseen) in INCIDENTS {
         let store = TestStore::new();
         let instance = Instance::new(&store, incident);

@@ -11,6 +11,7 @@ mod lease;
 mod login;
 mod misuse;
 mod once;
+mod outages;
 mod recorder;
 #[cfg(feature = "http")]
 mod redirect;

@@ -1,6 +1,8 @@
 //! Tests of the events that point to a mistake in the program.
 
-use tairlock_sync::{Client, testing::TestStore};
+use std::fmt;
+
+use tairlock_sync::{Client, Error, IsConflict, Versioned, optimistic_retry, testing::TestStore};
 use tracing::Level;
 
 use crate::{recorder, server};
@@ -35,4 +37,63 @@ fn pool_that_tests_its_connections_gets_one_warning() {
         });
         assert_eq!(warnings.map(|event| event.level).collect::<Vec<_>>(), expected);
     }
+}
+
+/// An error that forgets its cause.
+#[derive(Debug)]
+struct Opaque<const IS_INTENDED: bool>;
+
+impl<const IS_INTENDED: bool> fmt::Display for Opaque<IS_INTENDED> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("failed")
+    }
+}
+
+impl<const IS_INTENDED: bool> std::error::Error for Opaque<IS_INTENDED> {}
+
+impl<const IS_INTENDED: bool> From<Error> for Opaque<IS_INTENDED> {
+    fn from(_: Error) -> Self {
+        Self
+    }
+}
+
+impl IsConflict for Opaque<true> {
+    fn is_conflict(&self) -> bool {
+        false
+    }
+}
+
+#[tokio::test]
+async fn error_that_hides_a_conflict_gets_one_warning_for_each_function() {
+    #[optimistic_retry]
+    fn refuses(value: &Versioned<u32>) -> Result<u64, Opaque<true>> {
+        Ok(value.create(&1)?)
+    }
+    #[optimistic_retry]
+    fn goes_on(value: &Versioned<u32>) -> Result<(), Opaque<false>> {
+        value.create(&1).or_else(|_| value.overwrite(&1))?;
+        Err(Opaque)
+    }
+    #[optimistic_retry]
+    fn hides(value: &Versioned<u32>) -> Result<u64, Opaque<false>> {
+        Ok(value.create(&1)?)
+    }
+    #[tairlock::optimistic_retry]
+    async fn hides_too(value: &tairlock::Versioned<u32>) -> Result<u64, Opaque<false>> {
+        Ok(value.create(&1).await?)
+    }
+    recorder::listen();
+    let warnings = || {
+        let store = recorder::store();
+        let all = store.with_message("a conflict was not retried");
+        all.iter().filter(|it| it.fields["location"].starts_with(file!())).count()
+    };
+    let value = Client::in_memory().versioned("k");
+    assert!(hides(&value).is_ok() && refuses(&value).is_err() && goes_on(&value).is_err());
+    assert_eq!(warnings(), 0);
+    assert!(hides(&value).is_err() && hides(&value).is_err());
+    assert_eq!(warnings(), 1);
+    let value = tairlock::Client::in_memory().versioned("k");
+    assert!(hides_too(&value).await.is_ok() && hides_too(&value).await.is_err());
+    assert_eq!(warnings(), 2);
 }

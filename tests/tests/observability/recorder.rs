@@ -76,6 +76,12 @@ impl Store {
         self.spans.iter().enumerate().filter(matching).collect()
     }
 
+    /// The events with this `message`.
+    pub(crate) fn with_message(&self, message: &str) -> Vec<&Recorded> {
+        let has = |it: &&Recorded| it.fields.get("message").is_some_and(|it| it.contains(message));
+        self.events.iter().filter(has).collect()
+    }
+
     /// The events about `key` with this `message`.
     pub(crate) fn recorded(&self, message: &str, key: &str) -> Vec<&Recorded> {
         let about = |recorded: &&Recorded| {

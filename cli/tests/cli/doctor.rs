@@ -1,0 +1,212 @@
+//! `tairlock doctor` on replicas: the settings that it prints, and each way in which they drift.
+
+use std::process::Command;
+
+use tairlock_tests::{
+    deployment::{Cluster, Replicated, Sentinels, TcpLink},
+    real_time::wait_until,
+    server::{Builder, Server},
+    test_server::Endpoint,
+};
+
+use crate::fixtures::{Cli, Output, TAIRLOCK};
+
+fn durable() -> Builder {
+    Server::redis7().config(["appendonly", "yes"])
+}
+
+fn send<T: redis::FromRedisValue>(server: &Server, line: &str) -> T {
+    let words: Vec<_> = line.split(' ').collect();
+    redis::cmd(words[0]).arg(&words[1..]).query(&mut server.cli()).expect(line)
+}
+
+fn await_replicas(primary: &Server, count: usize) {
+    wait_until("the primary lists its replicas", || {
+        send::<String>(primary, "INFO replication").matches("state=online").count() == count
+    });
+}
+
+/// Returns sentinels that begin no failover, and learn of a replica at once.
+fn sentinels() -> (Sentinels, Cli) {
+    let deployment = Sentinels::start(durable, 2).expect("sentinels");
+    for sentinel in deployment.sentinels() {
+        send::<()>(sentinel, "SENTINEL SET main down-after-milliseconds 600000");
+        send::<()>(sentinel, "SENTINEL DEBUG info-period 200");
+    }
+    let cli = Cli::of(&Endpoint::Sentinel("main".to_owned(), deployment.urls()));
+    (deployment, cli)
+}
+
+/// Returns a cluster that begins no failover.
+fn cluster() -> (Cluster, Cli) {
+    let cluster = Cluster::start(durable).expect("a cluster");
+    for node in cluster.nodes() {
+        send::<()>(node, "CONFIG SET cluster-node-timeout 600000");
+    }
+    let cli = Cli::of(&Endpoint::Cluster(cluster.urls()[..3].to_vec()));
+    (cluster, cli)
+}
+
+/// Runs the doctor in a shell, into which `line` was pasted.
+fn doctor(cli: &Cli, line: &str) -> Output {
+    cli.output_of(Command::new("sh").args(["-c", &format!("{line}\n\"$0\" doctor"), TAIRLOCK]))
+}
+
+fn export(confirm: &str) -> String {
+    format!("export TAIRLOCK_CONFIRM={confirm} TAIRLOCK_CONFIRM_WRITES=1")
+}
+
+/// Returns the line to copy, on which all primaries must agree.
+#[track_caller]
+fn printed(report: &Output) -> String {
+    let remedies = report.stdout.lines().filter_map(|it| it.trim().strip_prefix("→ "));
+    let mut lines: Vec<_> = remedies.filter(|it| it.starts_with("export")).collect();
+    lines.dedup();
+    assert_eq!(lines.len(), 1, "{report:?}");
+    lines[0].to_owned()
+}
+
+/// Waits for a sound report, because the trial's second for the replicas is short on a busy machine.
+#[track_caller]
+fn assert_quiet(cli: &Cli, line: &str) {
+    wait_until("a sound report", || {
+        let report = doctor(cli, line);
+        assert!(
+            !report.stdout.contains("warning") && !report.stdout.contains("export"),
+            "{report:?}"
+        );
+        report.code == Some(0) && report.stderr.is_empty()
+    });
+}
+
+#[track_caller]
+fn await_warning(cli: &Cli, line: &str, words: &str) -> Output {
+    let warns = |it: &str| it.starts_with("warning") && it.contains(words);
+    let mut found = None;
+    wait_until(words, || found.insert(doctor(cli, line)).stdout.lines().any(warns));
+    let report = found.expect("a report");
+    assert_eq!(report.code, Some(1), "{report:?}");
+    report
+}
+
+#[test]
+fn settings_under_sentinels_follow_an_added_replica_and_no_dead_one() {
+    let (mut deployment, cli) = sentinels();
+    let line = printed(&doctor(&cli, ""));
+    assert_eq!(line, export("connected-of:2"));
+    assert_quiet(&cli, &line);
+
+    let _added = durable().replica_of(&deployment.servers()[0]).start().expect("a replica");
+    await_replicas(&deployment.servers()[0], 3);
+    let line = printed(&await_warning(&cli, &line, "and it has 3"));
+    assert_eq!(line, export("connected-of:3"));
+    assert_quiet(&cli, &line);
+
+    wait_until("the sentinel knows it", || {
+        send::<String>(&deployment.sentinels()[0], "INFO sentinel").contains("slaves=3")
+    });
+    deployment.servers_mut()[1].kill();
+    await_replicas(&deployment.servers()[0], 2);
+    assert_eq!(printed(&doctor(&cli, "")), line);
+}
+
+#[test]
+fn settings_of_a_cluster_follow_its_largest_shard() {
+    let (mut cluster, cli) = cluster();
+    let line = printed(&doctor(&cli, ""));
+    assert_eq!(line, export("degrading:1"));
+    assert_quiet(&cli, &line);
+    assert_eq!(printed(&await_warning(&cli, &export("connected-of:1"), "no sentinels")), line);
+
+    cluster.nodes_mut()[5].kill();
+    await_replicas(&cluster.nodes()[2], 0);
+    assert_eq!(printed(&doctor(&Cli::new(&cluster.nodes()[2].url()), "")), line);
+
+    let id: String = send(&cluster.nodes()[0], "CLUSTER MYID");
+    send::<()>(&cluster.nodes()[4], "CONFIG SET cluster-allow-replica-migration no");
+    send::<()>(&cluster.nodes()[3], "CONFIG SET cluster-allow-replica-migration no");
+    send::<()>(&cluster.nodes()[4], &format!("CLUSTER REPLICATE {id}"));
+    assert_eq!(printed(&await_warning(&cli, &line, "and it has 2")), export("degrading:2"));
+}
+
+#[test]
+fn settings_behind_one_endpoint_ask_for_the_grace_period() {
+    let servers = Replicated::start(durable, 1).expect("a replica");
+    let cli = Cli::new(&servers.primary().url());
+    let line = printed(&doctor(&cli, ""));
+    assert_eq!(line, export("degrading:1:GRACE"));
+    assert!(doctor(&cli, &line).stderr.contains("the grace period 1s to 1h"));
+    let line = line.replace("GRACE", "90s");
+    assert_quiet(&cli, &line);
+
+    let added = durable().replica_of(servers.primary()).start().expect("a replica");
+    await_replicas(servers.primary(), 2);
+    let line = printed(&await_warning(&cli, &line, "and it has 2"));
+    assert_eq!(line, export("degrading:2:90s"));
+    assert_quiet(&cli, &line);
+    assert!(!doctor(&cli, &export("1")).stdout.contains("warning"), "it may be low on purpose");
+
+    drop(added);
+    await_replicas(servers.primary(), 1);
+    let report = await_warning(&cli, &export("connected-of:2"), "no sentinels");
+    assert_eq!(printed(&report), export("degrading:2:GRACE"));
+}
+
+/// The primary lists it with the offset 0, also for up to a second after the first write.
+#[test]
+fn replica_of_an_idle_new_primary_draws_no_warning() {
+    let primary = durable().config(["repl-ping-replica-period", "600"]).start().expect("a server");
+    let _replica = durable().replica_of(&primary).start().expect("a replica");
+    await_replicas(&primary, 1);
+    for _ in 0..2 {
+        let report = doctor(&Cli::new(&primary.url()), "");
+        assert_eq!(report.code, Some(0), "{report:?}");
+    }
+}
+
+#[test]
+fn replica_that_loads_its_copy_counts_as_missing() {
+    let (deployment, cli) = sentinels();
+    let primary = &deployment.servers()[0];
+    for number in 0..300 {
+        send::<()>(primary, &format!("SET {number} {number}-of-the-keys-that-load-slowly"));
+    }
+    let slow = durable().config(["key-load-delay", "500000"]);
+    let mut slow =
+        slow.config(["loading-process-events-interval-bytes", "1024"]).start().expect("a server");
+    send::<()>(&slow, &format!("REPLICAOF 127.0.0.1 {}", primary.port()));
+    await_replicas(primary, 3);
+    await_warning(&cli, &export("connected-of:3"), "2 of 3 replicas are connected");
+    slow.kill();
+}
+
+#[test]
+fn replica_that_the_sentinels_list_twice_is_named_and_counted_once() {
+    let (deployment, cli) = sentinels();
+    let (sentinel, replica) = (&deployment.sentinels()[0], &deployment.servers()[1]);
+    let relay = TcpLink::to(replica.addr()).expect("a relay");
+    send::<()>(replica, &format!("CONFIG SET replica-announce-port {}", relay.addr().port()));
+    send::<()>(replica, "CLIENT KILL TYPE master");
+    let (line, words) =
+        (export("connected-of:2"), format!("the sentinels list {}", replica.addr()));
+    assert!(await_warning(&cli, &line, &words).stdout.contains("SENTINEL RESET"));
+    assert!(send::<String>(sentinel, "INFO sentinel").contains("slaves=3"));
+    assert_eq!(printed(&doctor(&cli, "")), line);
+}
+
+#[test]
+fn misspelt_and_stale_replicas_of_a_cluster_are_named() {
+    let ((mut cluster, cli), line) = (cluster(), export("degrading:1"));
+    send::<()>(&cluster.nodes()[4], "CONFIG SET replica-announce-ip localhost");
+    send::<()>(&cluster.nodes()[4], "CLIENT KILL TYPE master");
+    let report = await_warning(&cli, &line, "lists a replica as localhost");
+    assert_eq!(report.stdout.matches("lists a replica as").count(), 1, "{report:?}");
+
+    let forget = format!("CLUSTER FORGET {}", send::<String>(&cluster.nodes()[3], "CLUSTER MYID"));
+    // It comes back under a new ID, as without its `nodes.conf`.
+    send::<()>(&cluster.nodes()[3], "CLUSTER RESET HARD");
+    cluster.nodes_mut()[3].restart_empty().expect("a restart");
+    assert!(await_warning(&cli, &line, "`noaddr`").stdout.contains(&forget));
+    send::<()>(&cluster.nodes()[0], &forget);
+    assert!(!doctor(&cli, &line).stdout.contains("a former replica"));
+}

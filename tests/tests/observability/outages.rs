@@ -1,0 +1,120 @@
+//! The alerts of an instance that gets no requests, and only checks its health or sweeps.
+
+use std::time::Duration;
+
+use metrics_exporter_prometheus::PrometheusBuilder;
+use tairlock_sync::{Client, Confirm, Error};
+use tairlock_tests::{HANG_TIMEOUT, Server, deployment::Replicated, real_time::wait_until};
+
+use crate::{
+    alerts::{EVER, LISTING_FAILS, NOW, Scrape, UNHEALTHY, case, evaluate},
+    server,
+};
+
+/// Runs `minute` for each of the `minutes`, and returns the scrape after each. These series have no
+/// name by which tests could share a recorder.
+fn scrapes(minutes: u32, mut minute: impl FnMut(u32)) -> Vec<Scrape> {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    metrics::with_local_recorder(&recorder, tairlock_core::telemetry::describe);
+    let scrape = |number| {
+        metrics::with_local_recorder(&recorder, || minute(number));
+        let text = recorder.handle().render();
+        let samples = text
+            .lines()
+            .filter(|it| it.starts_with("tairlock"))
+            .filter_map(|it| it.rsplit_once(' '));
+        samples.map(|(series, value)| (series.into(), value.into())).collect()
+    };
+    (0..minutes).map(scrape).collect()
+}
+
+/// Checks that nothing fires up to the minute `quiet`, and `alert` alone in each of the minutes `firing`.
+fn assert_lasts(scrapes: &[Scrape], alert: &str, quiet: u32, firing: std::ops::Range<u32>) {
+    let (alerts, last) = ([alert], u32::try_from(scrapes.len()).expect("few") - 1);
+    let mut checks = vec![(EVER, quiet, &[][..]), (NOW, last, &[])];
+    checks.extend(firing.map(|minute| (NOW, minute, &alerts[..])));
+    evaluate(&[case(alert, &Vec::from_iter(scrapes.iter().map(|it| (it, 1))), &checks)]);
+}
+
+fn connect(server: &Server, confirm: Confirm) -> Client {
+    let builder = Client::builder().url(server.url()).confirm(confirm);
+    builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT).build().expect("a client")
+}
+
+fn probe(client: &Client, is_healthy: bool) {
+    if is_healthy {
+        wait_until("the check passes", || client.check_health(HANG_TIMEOUT).is_ok());
+    } else {
+        client.check_health(Duration::from_millis(20)).expect_err("an outage");
+    }
+}
+
+#[test]
+fn dead_server_alerts_throughout_and_one_failed_probe_never() {
+    let mut server = server();
+    let client = connect(&server, Confirm::none());
+    let scrapes = scrapes(95, |minute| {
+        match minute {
+            3 | 15 => server.kill(),
+            4 | 90 => {
+                server.restart().expect("a restart");
+                wait_until("it reconnects", || client.status("k").is_ok());
+            }
+            _ => {}
+        }
+        probe(&client, !matches!(minute, 3 | 15..90));
+    });
+    assert_lasts(&scrapes, UNHEALTHY, 14, 18..90);
+}
+
+#[test]
+fn dead_replica_alerts_throughout_and_a_shutdown_never() {
+    let mut servers = Replicated::start(Server::redis7, 1).expect("a replica");
+    let [old, new] = [(); 2].map(|()| connect(servers.primary(), Confirm::replicas(1)));
+    _ = old.shutdown(HANG_TIMEOUT);
+    let scrapes = scrapes(35, |minute| match minute {
+        0..10 => assert!(matches!(old.check_health(HANG_TIMEOUT), Err(Error::Closed))),
+        10 => {
+            probe(&new, true);
+            servers.replica_mut(0).kill();
+        }
+        11..30 => probe(&new, false),
+        _ => {}
+    });
+    assert_lasts(&scrapes, UNHEALTHY, 10, 14..30);
+}
+
+#[test]
+fn checks_that_the_platform_gives_up_alert_too() {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("tokio");
+    let server = server();
+    let builder = tairlock::Client::builder().url(server.url()).connect_timeout(HANG_TIMEOUT);
+    let client =
+        runtime.block_on(builder.response_timeout(HANG_TIMEOUT).build()).expect("a client");
+    server.pause();
+    let scrapes = scrapes(15, |minute| {
+        if minute < 10 {
+            let check = client.check_health(HANG_TIMEOUT);
+            let impatient = async { tokio::time::timeout(Duration::ZERO, check).await };
+            runtime.block_on(impatient).expect_err("the server is silent");
+        }
+    });
+    server.resume();
+    assert_lasts(&scrapes, UNHEALTHY, 1, 4..10);
+}
+
+#[test]
+fn listing_alerts_while_it_keeps_failing() {
+    let server = server();
+    let client = connect(&server, Confirm::none());
+    let scrapes = scrapes(122, |minute| {
+        if minute % 5 == 0 {
+            let is_denied = matches!(minute, 5 | 20..120);
+            let rule = ["SETUSER", "default", if is_denied { "-scan" } else { "+scan" }];
+            redis::cmd("ACL").arg(&rule).exec(&mut server.cli()).expect("ACL");
+            assert_eq!(client.unknown_runs::<u32>("*").next_page().is_err(), is_denied);
+        }
+    });
+    assert_lasts(&scrapes, LISTING_FAILS, 19, 45..120);
+}
