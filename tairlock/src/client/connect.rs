@@ -67,7 +67,7 @@ impl ClientBuilder {
     /// Sets the target: the server of this connection, which does not reconnect.
     ///
     /// Every command is sent on it, renewals too, and waiters poll in their queue. When it breaks, the client stays broken:
-    /// prefer [`ClientBuilder::redis_client`], or a connection manager. It must have been opened in a runtime that lives as
+    /// prefer [`ClientBuilder::redis_client`]. It must have been opened in a runtime that lives as
     /// long as the client does.
     ///
     /// Open it with `set_response_timeout(None)`. The default of redis-rs is 500 ms, and its timeout fails all of this client's
@@ -77,6 +77,9 @@ impl ClientBuilder {
     }
 
     /// Sets the target: the server of this connection, which reconnects by itself.
+    ///
+    /// Prefer [`ClientBuilder::redis_client`]. A manager reconnects only when its connection is closed, so after a failover it
+    /// may stay on the old primary, where every call fails.
     ///
     /// Every command is sent on it, renewals too, and waiters poll in their queue. It must have been opened in a runtime
     /// that lives as long as the client does.
