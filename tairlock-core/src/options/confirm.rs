@@ -151,6 +151,10 @@ impl Confirm {
     /// Defaults to 1 s, or to a third of the TTL if that is less. Any other value is rejected with
     /// [`ConfigError::ConfirmOutOfRange`] before a command is sent.
     ///
+    /// With the default, a replica that is slower than that fails no call which has time left: a grant is tried again within
+    /// the call's `wait`, and a write of a value keeps waiting for three quarters of its `timeout`. A timeout that you set ends
+    /// the wait of such a write. With [`replicas`](Self::replicas) and [`aof`](Self::aof), it also ends an acquire.
+    ///
     /// The time is part of the lease. Servers may exceed it by up to 100 ms. With [`connected_of`](Self::connected_of), the
     /// question to the sentinels may add the client's response timeout.
     pub const fn timeout(self, limit: Duration) -> Self {
@@ -210,9 +214,20 @@ impl Confirm {
         matches!(self.scope, Scope::Aof(_))
     }
 
-    /// Returns whether the replicas that are connected may do, so that a refusal may pass.
+    /// Returns whether the replicas that are connected may do.
     pub(crate) const fn accepts_connected(self) -> bool {
         matches!(self.scope, Scope::ConnectedOf(_)) || self.degrades()
+    }
+
+    /// Returns whether the timeout is set: by the user, unless it has been [resolved](Self::resolve).
+    pub(crate) const fn has_timeout(self) -> bool {
+        self.timeout.is_some()
+    }
+
+    /// Returns whether a grant, or the record that a run has begun, is tried again within the
+    /// call's `wait` after too few acknowledgements.
+    pub(crate) const fn is_retried(self) -> bool {
+        self.accepts_connected() || !self.has_timeout()
     }
 
     /// Returns whether a write may count without any replica.
@@ -280,6 +295,12 @@ impl Confirm {
 /// Returns the confirmation by the append-only files of the primary and of all replicas that `confirm` counts.
 pub const fn on_disk(confirm: Confirm) -> Confirm {
     Confirm { scope: Scope::Aof(confirm.replica_count()), ..confirm }
+}
+
+/// Returns the time for which a server waits for the replicas that `confirm` counts.
+#[must_use]
+pub fn timeout_of(confirm: Confirm) -> Duration {
+    confirm.effective_timeout()
 }
 
 /// Returns the longest timeout for this TTL. The rest of the lease leaves time for a second attempt.

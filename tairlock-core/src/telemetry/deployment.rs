@@ -12,6 +12,20 @@ pub fn log_primary_replaced(name: &str, primary: &str) {
     });
 }
 
+/// Logs that new connections to `server` reach another primary than the open ones.
+pub fn log_endpoint_moved(server: &str) {
+    _ = catch_unwind(|| {
+        tracing::warn!(target: "tairlock", server, "the endpoint leads to another primary; all connections move");
+    });
+}
+
+/// Logs the first call that a limit on new calls has refused with `error`.
+pub fn log_limit_refuses(error: &BackendError) {
+    _ = catch_unwind(|| {
+        tracing::warn!(target: "tairlock", %error, "new calls are refused until the server has caught up");
+    });
+}
+
 /// Logs that `server` is a node of a cluster, whose other nodes the client cannot reach.
 pub fn log_cluster_node(server: &str, remedy: &str) {
     tracing::warn!(target: "tairlock", server, remedy, "the server is a node of a cluster; keys of other nodes will fail");

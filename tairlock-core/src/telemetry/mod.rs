@@ -35,7 +35,10 @@ pub(crate) use self::trace::{
 pub use self::{
     acquire::{AcquireTelemetry, WaiterGauge, record_rejected},
     confirm::ConfirmTelemetry,
-    deployment::{log_callback_failed, log_cluster_node, log_primary_replaced},
+    deployment::{
+        log_callback_failed, log_cluster_node, log_endpoint_moved, log_limit_refuses,
+        log_primary_replaced,
+    },
     lease::LeaseTelemetry,
     metrics::describe,
     run_count::{RunCount, RunEnd},

@@ -94,7 +94,7 @@ impl<R: RecordValue, G: DriverGuard> LockedRecord<R, G> {
             // The record stays between the attempts. A promoted replica may have it, and an undo on the old primary would not
             // reach that copy.
             let may_retry = matches!(written, Err(Error::NotReplicated { .. }))
-                && confirm.is_some_and(Confirm::accepts_connected)
+                && confirm.is_some_and(Confirm::is_retried)
                 && self.guard().core().lease().is_held();
             if !may_retry || !retries.pause(&client).await {
                 if let Err(error) = &written {

@@ -469,7 +469,8 @@ fn token_that_was_queued_is_never_sent_with_a_plain_attempt() {
 #[test]
 fn claim_of_a_confirmed_lock_waits_for_replicas() {
     let keys = client(Some(channel()));
-    let options = request(30_000, 60_000).confirm(Confirm::replicas(1));
+    let options =
+        request(30_000, 60_000).confirm(Confirm::replicas(1).timeout(Duration::from_secs(1)));
     let mut machine = caller(&keys, &options, "me", at(0));
     let mut replies = vec![Ok(queued(5, None)), Ok(Response::Busy)];
     run(&mut machine, at(0), |_| replies.pop().unwrap()).unwrap_err();
