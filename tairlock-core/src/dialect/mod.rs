@@ -62,7 +62,7 @@ pub use sentinel::{
     parse_priorities, parse_replica_ids, parse_role, parse_testimony, query_deployment,
     query_primary, role, subscribe_failovers,
 };
-pub use server_id::{parse_run_id, server_info};
+pub use server_id::{PrimaryId, parse_run_id, server_info};
 pub use tracking::{
     check_subscribed, check_tracking, enable_tracking, is_subscribed, subscribe_invalidations,
 };

@@ -1,4 +1,4 @@
-//! The `run_id` of a server, which lets a quorum detect a server that was given twice.
+//! The identity of a server, by which a quorum detects one that was given twice, and a client one that was replaced.
 
 use super::{Batch, Command, Reply};
 use crate::{BackendError, BackendErrorKind};
@@ -16,15 +16,56 @@ pub fn server_info() -> Batch {
 pub fn parse_run_id(reply: Option<&Reply>) -> Result<Option<Box<str>>, BackendError> {
     let Some(Reply::Bytes(text)) = reply else { return Ok(None) };
     let text = String::from_utf8_lossy(text);
-    let field = |name: &str| {
-        text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
-    };
+    let field = |name| field(&text, name);
     if field("redis_mode") == Some("cluster") || field("server_mode") == Some("cluster") {
         let text =
             "it is a node of a cluster; a quorum is of servers that know nothing of each other";
         return Err(BackendError::new(BackendErrorKind::Config, text));
     }
     Ok(field("run_id").map(Into::into))
+}
+
+fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
+}
+
+/// The process of a primary, and its place in the history of replication.
+#[derive(Clone, Debug)]
+pub struct PrimaryId {
+    run: Box<str>,
+    /// Its replication ID, and that of the primary which it followed before its promotion.
+    term: Box<str>,
+    former_term: Box<str>,
+}
+
+impl PrimaryId {
+    /// Returns the command that asks for it.
+    #[must_use]
+    pub fn query() -> Batch {
+        vec![Command::new("INFO")]
+    }
+
+    /// Parses the replies to [`query`](Self::query); `None` unless the server is a primary.
+    #[must_use]
+    pub fn parse(replies: &[Reply]) -> Option<Self> {
+        let [Reply::Bytes(info)] = replies else { return None };
+        let info = String::from_utf8_lossy(info);
+        field(&info, "role").filter(|&role| role == "master")?;
+        let id = |name| field(&info, name).map(Box::from);
+        Some(Self {
+            run: id("run_id")?,
+            term: id("master_replid")?,
+            former_term: id("master_replid2")?,
+        })
+    }
+
+    /// Returns whether this is another primary than `own`, and not the one that `own` has replaced.
+    ///
+    /// Otherwise an endpoint that alternates between the two would move a client back to the old one.
+    #[must_use]
+    pub fn may_replace(&self, own: &Self) -> bool {
+        self.run != own.run && self.term != own.former_term
+    }
 }
 
 #[cfg(test)]

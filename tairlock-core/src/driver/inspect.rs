@@ -6,9 +6,10 @@ use super::client::ClientCore;
 use crate::{
     Confirm, Error, Holder, Holders, Key, LockSnapshot, Operation, Token,
     lease::holders::on_resized,
-    op::{Op, Response},
+    op::{Op, Patience, Response},
     options::LockOptions,
     proto::confirm::too_few_copies,
+    value::DEFAULT_TIMEOUT,
 };
 
 /// Returns the holder of the lock `key`.
@@ -64,6 +65,8 @@ pub async fn resize(
     let confirm = state.writes.confirmation(client.id(), [(&options.key, own)]);
     let op = Op::Resize { key: options.key.clone(), permits };
     let op = op.confirmed(confirm.map(|it| it.confirm), state.timeouts.response);
+    let (caller, now) = (Arc::default(), state.clock.now());
+    let op = op.patient(|confirm| Patience::new(confirm, &caller, now + DEFAULT_TIMEOUT, now));
     // After a second attempt had succeeded, the first could still undo the next resize.
     let reply = match client.request(op, false).await? {
         Ok(Response::NotReplicated { acked, required, cause, .. }) => {

@@ -125,7 +125,7 @@ impl TestConnection {
                 }
                 (op, timeout) => self.execute(&op, Call::default(), timeout).await,
             };
-            if let Some(response) = sequence.on_reply(reply) {
+            if let Some(response) = sequence.advance(reply, clock.now()) {
                 return response;
             }
         }

@@ -2,6 +2,7 @@
 
 mod claim;
 mod members;
+mod patience;
 mod permits;
 mod queue;
 mod response;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 pub use claim::Claim;
 pub use members::MemberSet;
+pub use patience::Patience;
 pub(crate) use permits::PermitsOp;
 pub(crate) use queue::invalid_queue;
 pub use queue::{
@@ -22,6 +24,7 @@ pub use response::{KeyState, PermitHolder, PermitHolders, QueuedWaiter, Response
 
 use crate::{
     Confirm, FenceRetention, Key, Lease, Token, Ttl,
+    time::Timestamp,
     value::{FencedAction, Transaction, ValueAction, ValueOp, is_from_clock},
 };
 
@@ -152,9 +155,7 @@ impl Op {
     #[must_use]
     pub fn confirmed(self, confirm: Option<Confirm>, each: Duration) -> Self {
         match confirm {
-            Some(confirm) => {
-                Self::Confirmed(Box::new(ConfirmedOp { op: self, confirm, each, is_urgent: false }))
-            }
+            Some(confirm) => Self::Confirmed(Box::new(ConfirmedOp::new(self, confirm, each))),
             None => self,
         }
     }
@@ -166,6 +167,23 @@ impl Op {
             confirmed.is_urgent = is_urgent;
         }
         self
+    }
+
+    /// Sets [`ConfirmedOp::patience`], if the operation is confirmed.
+    #[must_use]
+    pub(crate) fn patient(mut self, patience: impl FnOnce(Confirm) -> Option<Patience>) -> Self {
+        if let Self::Confirmed(confirmed) = &mut self {
+            confirmed.patience = patience(confirmed.confirm);
+        }
+        self
+    }
+
+    /// Returns the time by which its [`Patience`] may prolong the operation.
+    pub(crate) fn patience_left(&self, now: Timestamp) -> Duration {
+        match self {
+            Self::Confirmed(confirmed) => confirmed.patience_left(now),
+            _ => Duration::ZERO,
+        }
     }
 
     /// Returns the timeout of the whole operation, if each reply may take `each`.
@@ -288,12 +306,23 @@ pub struct ConfirmedOp {
     pub confirm: Confirm,
     /// The timeout of every other reply.
     pub each: Duration,
-    /// Whether the caller has no time to spare, so that "busy" must not come behind a `WAIT`.
+    /// Whether a refusal must not come behind a `WAIT`: the caller has no time to spare for "busy",
+    /// or the value that comes with a conflict would be stale.
     pub is_urgent: bool,
+    /// The further time that the replicas have for a write of values.
+    pub patience: Option<Patience>,
 }
 
 impl ConfirmedOp {
-    /// Returns the time that all steps may take.
+    pub(crate) const fn new(op: Op, confirm: Confirm, each: Duration) -> Self {
+        Self { op, confirm, each, is_urgent: false, patience: None }
+    }
+
+    pub(crate) fn patience_left(&self, now: Timestamp) -> Duration {
+        self.patience.as_ref().map_or(Duration::ZERO, |it| it.left(now))
+    }
+
+    /// Returns the time that all steps may take, apart from the [`Patience`].
     #[must_use]
     pub(crate) fn total_timeout(&self) -> Duration {
         self.each * 4 + self.confirm.effective_timeout() + WAIT_OVERRUN

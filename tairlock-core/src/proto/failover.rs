@@ -70,12 +70,15 @@ impl Generation {
         self.number > 0
     }
 
-    /// Outdates this generation. Of several connections that notice the same failover, only the first has an effect.
-    pub(super) fn outdate(&self) {
+    /// Outdates this generation. Of several connections that notice the same failover, only the first has an effect, and
+    /// gets `true`.
+    pub(crate) fn outdate(&self) -> bool {
         let (current, order) = (&self.failovers.current, Ordering::SeqCst);
-        if current.compare_exchange(self.number, self.number + 1, order, order).is_ok() {
+        let is_first = current.compare_exchange(self.number, self.number + 1, order, order).is_ok();
+        if is_first {
             self.failovers.advanced.notify(usize::MAX);
         }
+        is_first
     }
 
     /// Takes a response on the connection, which may say that its server is a replica.

@@ -38,6 +38,15 @@ pub enum Census {
     Unknown(Shortfall),
 }
 
+/// The state of the grace period while a replica is missing behind one endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GracePeriod {
+    /// All replicas must still acknowledge.
+    Running,
+    /// It has ended this long ago.
+    Over(Duration),
+}
+
 impl Witness {
     /// Chooses the witness of a server without sentinels. `is_node` is `None` if the server does
     /// not say whether it is part of a cluster.
@@ -84,19 +93,25 @@ impl Witness {
 }
 
 impl Census {
+    /// Returns the state of the grace period, if the primary's record lacks a replica.
+    #[must_use]
+    pub fn grace_period(self, confirm: Confirm) -> Option<GracePeriod> {
+        let Self::History { in_sync, unchanged_for } = self else { return None };
+        let over_for = confirm.grace().and_then(|grace| unchanged_for.checked_sub(grace));
+        (in_sync < confirm.required())
+            .then(|| over_for.map_or(GracePeriod::Running, GracePeriod::Over))
+    }
+
     /// As [`Witness::demand`].
     pub(crate) fn demand(self, confirm: Confirm) -> (u32, Shortfall) {
         let all = confirm.required();
         match self {
             Self::Unknown(reason) => (all, reason),
             Self::Cluster(alive) => (alive, Shortfall::UnflaggedReplica),
-            Self::History { in_sync, unchanged_for } => {
-                if in_sync >= all || confirm.grace().is_some_and(|grace| unchanged_for >= grace) {
-                    (in_sync, Shortfall::Replicas)
-                } else {
-                    (all, Shortfall::GracePeriod)
-                }
-            }
+            Self::History { in_sync, .. } => match self.grace_period(confirm) {
+                Some(GracePeriod::Running) => (all, Shortfall::GracePeriod),
+                Some(GracePeriod::Over(_)) | None => (in_sync, Shortfall::Replicas),
+            },
         }
     }
 }

@@ -2,14 +2,17 @@
 
 use super::{
     connection::RedisConnection,
-    replicas::{EarlyWait, Replicas},
+    replicas::{Count, EarlyWait, Replicas, SLICE},
 };
 use crate::{
     BackendError,
     dialect::Batch,
+    driver::backend::Connection,
+    error::shortfall::Shortfall,
     op::{ConfirmedOp, Op, Response},
     proto::{ConfirmSequence, confirm::is_barrier_denied},
     telemetry::misuse::log_barrier_denied,
+    time::Timestamp,
 };
 
 /// The reply to a step, or the response of an operation.
@@ -30,6 +33,8 @@ pub(super) struct ConfirmGroup<'a> {
     replicas: &'a Replicas,
     /// The place of each operation that has not ended, whether it needs `ASKING`, and its steps.
     open: Vec<(usize, bool, ConfirmSequence)>,
+    /// The earliest time of the next `WAIT`.
+    next_wait: Timestamp,
 }
 
 impl<'a> ConfirmGroup<'a> {
@@ -40,37 +45,49 @@ impl<'a> ConfirmGroup<'a> {
     ) -> Result<Self, BackendError> {
         let mut open = Vec::with_capacity(ops.len());
         for (at, (op, ask)) in ops.iter().enumerate() {
-            open.push((at, *ask, connection.capabilities().confirming(op)?));
+            let mut sequence = connection.capabilities().confirming(op)?;
+            if connection.capabilities().is_proxy() {
+                sequence.wait_only_once(connection.now());
+            }
+            open.push((at, *ask, sequence));
         }
-        Ok(Self { connection, replicas, open })
+        Ok(Self { connection, replicas, open, next_wait: Timestamp::default() })
     }
 
     pub(super) const fn has_ended(&self) -> bool {
         self.open.is_empty()
     }
 
-    /// Sends the next writes, or the `WAIT` if all operations are at that step.
-    pub(super) async fn step(&mut self) -> Ended {
-        let (replies, acks) = match self.open.first() {
-            Some((_, ask, first)) if self.writing().next().is_none() => {
-                (Vec::new(), self.wait(first, *ask).await)
-            }
-            _ => self.write().await,
-        };
+    /// Sends the next writes, or the `WAIT` if all operations are at that step. That is the last one if the connection
+    /// `is_needed` for other work by then, or is outdated.
+    pub(super) async fn step(&mut self, is_needed: impl Fn() -> bool) -> Ended {
+        let is_written = self.writing().next().is_none();
+        let (replies, acks) =
+            if is_written { (Vec::new(), self.wait().await) } else { self.write().await };
+        if is_written && (self.connection.is_broken() || is_needed()) {
+            self.open.iter_mut().for_each(|(_, _, sequence)| sequence.stop_waiting());
+        }
+        let now = self.connection.now();
         let (mut replies, mut ended) = (replies.into_iter(), Vec::new());
         self.open.retain_mut(|(at, _, sequence)| {
             let mut response = None;
             if !sequence.awaits_acks() {
-                response = replies.next().and_then(|reply| sequence.on_reply(reply));
+                response = replies.next().and_then(|reply| sequence.advance(reply, now));
             }
             if sequence.awaits_acks() {
-                response = acks.clone().and_then(|acks| sequence.on_reply(acks));
+                response = acks.clone().and_then(|acks| sequence.advance(acks, now));
             }
             let Some(response) = response else { return true };
             if let Some(error) = response.as_ref().err().filter(|it| is_barrier_denied(it)) {
                 log_barrier_denied(error);
             }
-            ended.push((*at, self.connection.conclude(response)));
+            // This claims nothing that a failover could refute, and tells the caller to read the value back.
+            let is_given_up = sequence.has_kept_waiting()
+                && matches!(response, Ok(Response::NotReplicated { .. }));
+            ended.push((
+                *at,
+                if is_given_up { response } else { self.connection.conclude(response) },
+            ));
             false
         });
         ended
@@ -100,12 +117,19 @@ impl<'a> ConfirmGroup<'a> {
         self.replicas.early_wait(self.connection, confirm)
     }
 
-    async fn wait(&self, sequence: &ConfirmSequence, ask: bool) -> Option<Outcome> {
+    /// Waits for the replicas, for as long as the operation with the least time allows.
+    async fn wait(&mut self) -> Option<Outcome> {
         let (connection, replicas) = (self.connection, self.replicas);
-        let (op, timeout) = sequence.next_op();
+        // Sentinels can refuse at once, and must not be asked in a busy loop.
+        if connection.now() < self.next_wait {
+            connection.endpoint().io().sleep_until(self.next_wait).await;
+        }
+        let waits = self.open.iter().map(|(_, ask, sequence)| (sequence.next_op(), *ask));
+        let ((op, timeout), ask) = waits.min_by_key(|((_, timeout), _)| *timeout)?;
         let Op::WaitReplicas { confirm, .. } = op else {
             unreachable!("an operation that has written has a key")
         };
+        self.next_wait = connection.now() + confirm.effective_timeout().min(SLICE);
         let (deadline, mut acks) = (connection.now() + timeout, None);
         if confirm.accepts_connected() {
             acks = replicas.confirm(connection, confirm, deadline).await.transpose();
@@ -114,8 +138,11 @@ impl<'a> ConfirmGroup<'a> {
             let remaining = deadline.since(connection.now());
             acks = connection.exchange_all(&[(&op, ask)], remaining).await.pop();
         }
-        let all = confirm.required();
-        replicas.set_lagging(!matches!(acks, Some(Ok(Response::AckedReplicas(it))) if it >= all));
+        if let Some(Ok(Response::AckedReplicas(acked))) = acks {
+            let count = Count::of_all(confirm, acked, Shortfall::Replicas);
+            acks = Some(Ok(replicas.conclude(connection, confirm, &count)));
+        }
+        replicas.set_lagging(acks != Some(Ok(Response::Replicated)));
         acks
     }
 }

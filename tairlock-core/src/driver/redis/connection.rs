@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -27,7 +27,8 @@ use super::{
 use crate::{
     BackendError, BackendErrorKind, dialect,
     dialect::{
-        Batch, Capabilities, ConnectionDetection, Exchange, Reply, detect::with_admission_hint,
+        Batch, Capabilities, ConnectionDetection, Exchange, PrimaryId, Reply,
+        detect::with_admission_hint,
     },
     driver::{
         attempt::SharedAttempt,
@@ -56,6 +57,8 @@ pub struct RedisConnection {
     login: Option<Mutex<Issued>>,
     /// The server's `run_id`, in a quorum.
     server_id: Option<Box<str>>,
+    /// The server's identity, once a grace period has needed it.
+    primary_id: OnceLock<PrimaryId>,
     /// The address by which the sentinels know the server.
     primary: Option<Address>,
     /// The address of the server's name that it leads to.
@@ -96,6 +99,7 @@ impl RedisConnection {
             is_closed: AtomicBool::new(false),
             login: located.and_then(|it| it.issued.clone()).filter(Issued::expires).map(Mutex::new),
             server_id: None,
+            primary_id: OnceLock::new(),
             primary: located.and_then(|it| it.primary.clone()),
             route: located.and_then(|it| it.route.clone()),
             on_invalidation: None,
@@ -233,8 +237,25 @@ impl RedisConnection {
         &self.capabilities
     }
 
-    pub(super) fn endpoint(&self) -> &Endpoint {
+    pub(super) const fn endpoint(&self) -> &Arc<Endpoint> {
         &self.endpoint
+    }
+
+    pub(super) const fn opened_at(&self) -> Timestamp {
+        self.opened_at
+    }
+
+    /// Returns the identity of the server, if that is a primary and tells it.
+    pub(super) async fn primary_id(
+        &self,
+        deadline: Timestamp,
+    ) -> Result<Option<&PrimaryId>, BackendError> {
+        if self.primary_id.get().is_none()
+            && let Some(id) = PrimaryId::parse(&self.send(PrimaryId::query(), deadline).await?)
+        {
+            _ = self.primary_id.set(id);
+        }
+        Ok(self.primary_id.get())
     }
 
     pub(super) const fn generation(&self) -> &Generation {

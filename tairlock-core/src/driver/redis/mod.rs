@@ -20,6 +20,7 @@ mod login;
 mod pool;
 mod primary_check;
 mod refusal;
+mod replacement;
 mod replicas;
 mod sentinel_host;
 mod sentinel_link;

@@ -8,10 +8,13 @@ use std::{
     time::Duration,
 };
 
-use super::connection::{RedisConnection, Trailing};
+use super::{
+    connection::{RedisConnection, Trailing},
+    replacement::ReplacementCheck,
+};
 use crate::{
     BackendError, Confirm,
-    dialect::{self, Batch},
+    dialect::{self, Batch, Reply},
     driver::{backend::Connection, lock},
     error::shortfall::Shortfall,
     op::Response,
@@ -20,8 +23,12 @@ use crate::{
     time::Timestamp,
 };
 
-/// The longest single `WAIT`. Between two, the client sees whether a replica has left.
-const SLICE: Duration = Duration::from_millis(200);
+/// The usual length of a `WAIT`. Between two, the client sees whether a replica has left.
+pub(super) const SLICE: Duration = Duration::from_millis(200);
+
+/// The length for a replica that is connected, and has missed the first. Up to Redis 7.0, each `WAIT` also waits for what
+/// other connections have written since the last one, so a distant replica would never acknowledge a short one.
+const LONG_SLICE: Duration = Duration::from_secs(1);
 
 /// The interval at which writes update the primary's history while all is well. A promoted replica
 /// that has inherited it goes on without a grace period.
@@ -38,16 +45,28 @@ pub(super) struct Replicas {
     /// Whether the last wait has not confirmed its writes. An early one would only delay replies.
     is_lagging: AtomicBool,
     history_due: Mutex<Timestamp>,
+    replacement: ReplacementCheck,
     telemetry: ConfirmTelemetry,
 }
 
 /// The end of a wait.
-struct Count {
+pub(super) struct Count {
     acked: u32,
     required: u32,
     /// The reason, if `acked` is too few.
     cause: Shortfall,
     connected: Vec<Address>,
+}
+
+impl Count {
+    /// Returns the count of a write that all replicas must acknowledge, for this `cause`.
+    pub(super) const fn of_all(confirm: Confirm, acked: u32, cause: Shortfall) -> Self {
+        Self { acked, required: confirm.required(), cause, connected: Vec::new() }
+    }
+
+    const fn is_enough(&self) -> bool {
+        self.acked >= self.required
+    }
 }
 
 /// A wait for all replicas in the pipeline of the writes.
@@ -69,12 +88,7 @@ impl Replicas {
             return None;
         }
         let (all, limit) = (confirm.required(), confirm.effective_timeout());
-        let witness = match self.known_witness(connection, confirm) {
-            _ if !confirm.accepts_connected() => Witness::Absent(Shortfall::Replicas),
-            // Nobody has asked yet whether the server is a node, which a separate wait does.
-            Witness::Absent(Shortfall::HiddenHistory) => return None,
-            witness => witness,
-        };
+        let witness = self.known_witness(connection, confirm)?;
         let batch = if let Witness::Absent(_) = witness {
             dialect::wait_for(all, limit)
         } else {
@@ -92,27 +106,51 @@ impl Replicas {
         EarlyWait { confirm, witness }: EarlyWait,
         Trailing { replies, follows_all }: &Trailing,
     ) -> Option<Response> {
-        let all = confirm.required();
         let acked = dialect::parse_acks(replies).unwrap_or_default();
-        let connected = replies.get(1).and_then(dialect::parse_connected);
-        let listed = connected.map(|it| u32::try_from(it.len()).unwrap_or(u32::MAX));
-        let demand = witness.demand(confirm, acked, listed, None);
-        let Some((required, _)) = demand.filter(|(required, _)| acked >= all.max(*required)) else {
+        let count = self.count(confirm, witness, acked, replies.get(1), None);
+        let Some(count) = count.filter(|it| it.is_enough() && acked >= confirm.required()) else {
             self.set_lagging(true);
             return None;
         };
         // Otherwise: a write gets `NOSCRIPT`, the `WAIT` behind it has nothing to wait for, the write
         // is sent again with its script, and replicas that lack it have confirmed it.
-        if !follows_all {
-            return None;
-        }
-        if listed.is_some() {
+        follows_all.then(|| self.conclude(connection, confirm, &count))
+    }
+
+    /// Judges `acked` by the replies that followed the `WAIT`. Returns `None` if that takes a census.
+    fn count(
+        &self,
+        confirm: Confirm,
+        witness: Witness,
+        acked: u32,
+        role: Option<&Reply>,
+        census: Option<Census>,
+    ) -> Option<Count> {
+        let connected = role.and_then(dialect::parse_connected);
+        let listed = connected.as_ref().map(|it| u32::try_from(it.len()).unwrap_or(u32::MAX));
+        let (required, cause) = witness.demand(confirm, acked, listed, census)?;
+        if role.is_some() {
             *lock(&self.last_required) = Some(required);
         }
-        if confirm.accepts_connected() {
-            self.telemetry.confirmed(|| connection.endpoint().address(), acked, all);
+        Some(Count { acked, required, cause, connected: connected.unwrap_or_default() })
+    }
+
+    /// Reports the end of a wait, and returns its response.
+    pub(super) fn conclude(
+        &self,
+        connection: &RedisConnection,
+        confirm: Confirm,
+        count: &Count,
+    ) -> Response {
+        let Count { acked, required, cause, .. } = *count;
+        let server = || connection.endpoint().address();
+        if count.is_enough() {
+            self.telemetry.confirmed(server, acked, confirm.required());
+            Response::Replicated
+        } else {
+            self.telemetry.refused(server, cause);
+            Response::NotReplicated { acked, required, may_remain: false, cause }
         }
-        Some(Response::AckedReplicas(all))
     }
 
     pub(super) fn set_lagging(&self, is_lagging: bool) {
@@ -129,26 +167,19 @@ impl Replicas {
         confirm: Confirm,
         deadline: Timestamp,
     ) -> Result<Option<Response>, BackendError> {
-        let Some(count) = self.wait(connection, confirm, deadline).await? else { return Ok(None) };
-        let Count { acked, mut required, mut cause, connected: replicas } = count;
-        let all = confirm.required();
+        let Some(mut count) = self.wait(connection, confirm, deadline).await? else {
+            return Ok(None);
+        };
         if let Some((sentinels, primary)) = connection.sentinels()
-            && (required..all).contains(&acked)
+            && (count.required..confirm.required()).contains(&count.acked)
         {
-            let write =
-                PartlyConfirmed { primary: primary.clone(), replicas, at: connection.now() };
+            let (primary, replicas) = (primary.clone(), count.connected.clone());
+            let write = PartlyConfirmed { primary, replicas, at: connection.now() };
             if let Err(refusal) = sentinels.vouch_for(&write, deadline).await {
-                (required, cause) = (all, refusal);
+                count = Count::of_all(confirm, count.acked, refusal);
             }
         }
-        let server = || connection.endpoint().address();
-        Ok(Some(if acked < required {
-            self.telemetry.refused(server, cause);
-            Response::NotReplicated { acked, required, may_remain: false, cause }
-        } else {
-            self.telemetry.confirmed(server, acked, all);
-            Response::AckedReplicas(all)
-        }))
+        Ok(Some(self.conclude(connection, confirm, &count)))
     }
 
     async fn wait(
@@ -162,33 +193,38 @@ impl Replicas {
         let (all, left) = (confirm.required(), || until.since(connection.now()));
         if let Witness::Absent(cause) = witness {
             let replies = connection.send(dialect::wait_for(all, left()), deadline).await?;
-            let count = |acked| Count { acked, required: all, cause, connected: Vec::new() };
-            return Ok(dialect::parse_acks(&replies).map(count));
+            return Ok(
+                dialect::parse_acks(&replies).map(|acked| Count::of_all(confirm, acked, cause))
+            );
         }
-        let mut awaited = lock(&self.last_required).unwrap_or(all);
+        let (mut awaited, mut slice) = (lock(&self.last_required).unwrap_or(all), SLICE);
         let mut takes_census =
             awaited < all || (witness == Witness::History && self.is_history_due(connection.now()));
         loop {
             let asked = takes_census.then_some(witness);
-            let batch = count_replicas(connection, awaited, left().min(SLICE), asked);
+            let batch = count_replicas(connection, awaited, left().min(slice), asked);
             let replies = connection.send(batch, deadline).await?;
             let (Some(acked), [_, role, rest @ ..]) = (dialect::parse_acks(&replies), &replies[..])
             else {
                 return Ok(None);
             };
-            let connected = dialect::parse_connected(role);
-            let listed = connected.as_ref().map(|it| u32::try_from(it.len()).unwrap_or(u32::MAX));
             let census = takes_census.then(|| dialect::parse_census(witness, rest));
-            let Some((required, cause)) = witness.demand(confirm, acked, listed, census) else {
+            let Some(count) = self.count(confirm, witness, acked, Some(role), census) else {
                 (awaited, takes_census) = (0, true);
                 continue;
             };
-            *lock(&self.last_required) = Some(required);
-            if acked >= required || left().is_zero() {
-                let connected = connected.unwrap_or_default();
-                return Ok(Some(Count { acked, required, cause, connected }));
+            if let Some(period) =
+                census.and_then(|it| it.grace_period(confirm)).filter(|_| acked < all)
+                && !self.replacement.allows(connection, period, deadline).await?
+            {
+                return Ok(Some(Count::of_all(confirm, acked, Shortfall::GracePeriod)));
             }
-            awaited = required;
+            if count.is_enough() || left().is_zero() || connection.is_broken() {
+                return Ok(Some(count));
+            }
+            // Only a replica that is connected can be a distant one.
+            let is_slow = u32::try_from(count.connected.len()).is_ok_and(|it| it >= count.required);
+            (awaited, slice) = (count.required, if is_slow { LONG_SLICE } else { SLICE });
         }
     }
 
@@ -198,21 +234,29 @@ impl Replicas {
         confirm: Confirm,
         deadline: Timestamp,
     ) -> Result<Witness, BackendError> {
-        if self.known_witness(connection, confirm) == Witness::Absent(Shortfall::HiddenHistory) {
+        if self.known_witness(connection, confirm).is_none() {
             let replies = connection.send(dialect::query_is_node(), deadline).await?;
             if let Some(is_node) = dialect::parse_is_node(&replies) {
                 _ = self.is_node.set(is_node);
             }
         }
-        Ok(self.known_witness(connection, confirm))
+        Ok(self
+            .known_witness(connection, confirm)
+            .unwrap_or(Witness::Absent(Shortfall::HiddenHistory)))
     }
 
-    fn known_witness(&self, connection: &RedisConnection, confirm: Confirm) -> Witness {
-        if connection.sentinels().is_some() {
-            return Witness::Sentinels;
+    /// Returns `None` if the server must first say whether it is a node of a cluster.
+    fn known_witness(&self, connection: &RedisConnection, confirm: Confirm) -> Option<Witness> {
+        if !confirm.accepts_connected() {
+            return Some(Witness::Absent(Shortfall::Replicas));
         }
-        let is_proxy = connection.capabilities().is_proxy();
-        Witness::without_sentinels(confirm, is_proxy, self.is_node.get().copied())
+        if connection.sentinels().is_some() {
+            return Some(Witness::Sentinels);
+        }
+        let (is_proxy, is_node) =
+            (connection.capabilities().is_proxy(), self.is_node.get().copied());
+        let must_ask = is_node.is_none() && confirm.degrades() && !is_proxy;
+        (!must_ask).then(|| Witness::without_sentinels(confirm, is_proxy, is_node))
     }
 
     fn is_history_due(&self, now: Timestamp) -> bool {

@@ -13,7 +13,7 @@ use crate::{
     BackendError, BackendErrorKind, Confirm,
     election::LeaderState,
     key::slot::slot,
-    op::{ConfirmedOp, Op, Renewal, Response},
+    op::{ConfirmedOp, Op, Patience, Renewal, Response},
 };
 use redirect::Redirect;
 use topology::{Address, Topology};
@@ -31,8 +31,8 @@ const MAX_REDIRECTS: u8 = 5;
 #[derive(Debug)]
 pub struct ClusterRequest {
     op: Op,
-    /// The replicas that must acknowledge it, the timeout of a reply, and whether it is urgent.
-    confirm: Option<(Confirm, Duration, bool)>,
+    /// The other fields of its [`ConfirmedOp`], if replicas must acknowledge it.
+    confirm: Option<(Confirm, Duration, bool, Option<Patience>)>,
     /// A request per lease of a batch; one request for any other operation.
     slots: Vec<SlotRequest>,
     epoch: u64,
@@ -65,8 +65,8 @@ impl ClusterRequest {
     pub fn new(op: Op) -> Self {
         let (op, confirm) = match op {
             Op::Confirmed(confirmed) => {
-                let ConfirmedOp { op, confirm, each, is_urgent } = *confirmed;
-                (op, Some((confirm, each, is_urgent)))
+                let ConfirmedOp { op, confirm, each, is_urgent, patience } = *confirmed;
+                (op, Some((confirm, each, is_urgent, patience)))
             }
             // While the slot moves, the two keys may be on different nodes.
             Op::InspectLeader(key) => (LeaderState::direct_request(&key), None),
@@ -123,8 +123,9 @@ impl ClusterRequest {
         }
         let node_request = |((to, ask), slots): ((Address, bool), Vec<usize>)| {
             let mut op = self.op_of(&slots);
-            if let Some((confirm, each, is_urgent)) = self.confirm {
-                op = op.confirmed(Some(confirm), each).urgent(is_urgent);
+            if let Some((confirm, each, is_urgent, patience)) = self.confirm.clone() {
+                op =
+                    Op::Confirmed(Box::new(ConfirmedOp { op, confirm, each, is_urgent, patience }));
             }
             NodeRequest { to, op, ask, slots }
         };

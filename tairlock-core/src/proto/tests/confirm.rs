@@ -27,7 +27,7 @@ fn renewals(names: &[&str]) -> Op {
 }
 
 fn begin(op: Op) -> ConfirmSequence {
-    ConfirmSequence::new(&ConfirmedOp { op, confirm: confirm(), each: LIMIT, is_urgent: false })
+    ConfirmSequence::new(&ConfirmedOp::new(op, confirm(), LIMIT))
 }
 
 /// Plays `replies`. Returns the names of the operations that were sent, and the result.

@@ -1,12 +1,12 @@
 //! [`ValueAccess`]: one operation on a value. It is retried if that is safe, and resolved if a lost reply leaves a
 //! write ambiguous.
 
-use std::{fmt::Debug, time::Duration};
+use std::{fmt::Debug, sync::Arc, time::Duration};
 
 use crate::{
     BackendError, Error, Key, Operation,
     error::backend::BackendErrorKind,
-    op::{Op, Response},
+    op::{Op, Patience, Response},
     proto::{
         Backoff, Event, RequestId, StateMachine, Step,
         confirm::{is_barrier_denied, is_value_written, too_few_copies},
@@ -27,7 +27,7 @@ const MAX_ROLLBACK: u64 = 1_000;
 /// Every other write is read back instead, and only its own write id settles it. Otherwise the lost request may yet arrive: an
 /// overwrite returns `Ok` because the key holds the same bytes, the caller overwrites again, and the first request undoes that.
 ///
-/// A write that too few replicas have acknowledged is read back too, until they confirm the read.
+/// A write that too few replicas have acknowledged within its [`Patience`] is read back too, until they confirm the read.
 /// If that shows that a failover has lost the write, it is sent again unchanged, provided that it
 /// compares the value's bytes.
 #[derive(Debug)]
@@ -43,6 +43,10 @@ pub struct ValueAccess<A: Accessible = ValueOp> {
     /// Whether the one retry without a pause was used: a connection that died while idle is no outage.
     immediate_retry_used: bool,
     confirm: Option<WriteConfirm>,
+    /// Keeps the [`Patience`] of a confirmed write alive.
+    caller: Option<Arc<()>>,
+    /// Whether the last write of the update has met a conflict.
+    follows_conflict: bool,
     /// Whether reads go unconfirmed, because the user may not write the barrier.
     lacks_barrier: bool,
     /// Whether too few replicas have acknowledged the write.
@@ -121,6 +125,8 @@ impl<A: Accessible> ValueAccess<A> {
             ambiguous: None,
             immediate_retry_used: false,
             confirm: None,
+            caller: None,
+            follows_conflict: false,
             lacks_barrier: false,
             was_unconfirmed: false,
             may_arrive: false,
@@ -129,11 +135,19 @@ impl<A: Accessible> ValueAccess<A> {
         }
     }
 
-    /// Requires replicas to acknowledge what is written or read. A conflict is returned at once, because a wait would make the
-    /// value that it carries stale.
+    /// Requires replicas to acknowledge what is written or read. A conflict needs no acknowledgement.
     #[must_use]
     pub fn confirmed(mut self, confirm: Option<impl Into<WriteConfirm>>) -> Self {
         self.confirm = confirm.map(Into::into);
+        self.caller = (self.confirm.is_some() && self.op.is_write()).then(Arc::default);
+        self
+    }
+
+    /// Sets whether the last write has met a conflict. The next conflict then comes without a wait for replicas, which would
+    /// make the value that it carries stale, and so cause another one.
+    #[must_use]
+    pub(crate) const fn after_conflict(mut self, follows_conflict: bool) -> Self {
+        self.follows_conflict = follows_conflict;
         self
     }
 
@@ -180,6 +194,11 @@ impl<A: Accessible> ValueAccess<A> {
         if let State::ReadyAt(at) = &mut self.state {
             *at = (*at).min(now);
         }
+    }
+
+    /// Ends the [`Patience`] of the write, also of one that is under way.
+    pub(super) fn stop_waiting(&mut self) {
+        self.caller = None;
     }
 
     /// Returns whether no request is under way, because the next attempt has not begun.
@@ -298,12 +317,13 @@ impl<A: Accessible> ValueAccess<A> {
     }
 
     /// Returns the operation to send, or the read that follows a write which must not be repeated.
-    fn next_op(&self) -> Op {
+    fn next_op(&self, now: Timestamp) -> Op {
         let op = if self.reads_back { self.op.read_back() } else { self.op.to_op() };
-        op.confirmed(
-            self.confirm.filter(|_| !self.lacks_barrier).map(|it| it.confirm),
-            self.timeout,
-        )
+        let confirm = self.confirm.filter(|_| !self.lacks_barrier).map(|it| it.confirm);
+        let caller = self.caller.as_ref().filter(|_| !self.reads_back);
+        op.confirmed(confirm, self.timeout)
+            .urgent(self.follows_conflict)
+            .patient(|confirm| Patience::new(confirm, caller?, self.deadline, now))
     }
 }
 
@@ -318,7 +338,7 @@ impl<A: Accessible> StateMachine for ValueAccess<A> {
                 self.next_id += 1;
                 let id = RequestId(self.next_id);
                 self.state = State::InFlight(id);
-                let op = self.next_op();
+                let op = self.next_op(now);
                 Step::Send { id, channel: (), timeout: op.total_timeout(self.timeout), op }
             }
             State::InFlight(_) => Step::Wait(Timestamp::NEVER),

@@ -267,7 +267,7 @@ impl Link {
         let (response, leaves) = server(number, |it| it.execute(&op, self));
         let execution = Execution { at: now(), sent, machine, server: number, op, response, fault };
         report(Event::Executed(&execution));
-        (execution.response, leaves)
+        (execution.response, leaves.max(now()) + server(number, |it| it.reply_delay))
     }
 
     fn request(&self, op: Op) -> Request {
@@ -301,7 +301,10 @@ impl Connection for Link {
                     let mut sequence = ConfirmSequence::new(confirmed);
                     loop {
                         let (op, timeout) = sequence.next_op();
-                        if let Some(reply) = sequence.on_reply(self.exchange(op, timeout).await) {
+                        let reply = self.exchange(op, timeout).await;
+                        if let Some(reply) =
+                            sequence.advance(reply, self.0.process.setup.clock.now())
+                        {
                             break reply;
                         }
                     }

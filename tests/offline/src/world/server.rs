@@ -6,6 +6,7 @@ use tairlock::{BackendError, Confirm};
 use tairlock_core::{
     memory::Store,
     op::{EnterMode, Op, PubSubChannel, Response},
+    options::confirm::timeout_of,
     proto::Invalidation,
 };
 
@@ -16,7 +17,7 @@ use super::{
     network::Link,
 };
 
-/// The time for which a server waits for its replica.
+/// A timeout of `confirm` that the replica now and then exceeds.
 const ACK_TIMEOUT: Duration = Duration::from_millis(80);
 
 /// Code that answers requests in place of [`Server::apply`].
@@ -37,6 +38,12 @@ pub struct Server {
     pub is_spared: bool,
     /// Whether its replica gets no further write, as between a promotion and [`Server::fail_over`].
     pub is_replaced: bool,
+    /// The time that its replica takes for each write, in place of a random one.
+    pub replica_distance: Option<Duration>,
+    /// Its replica acknowledges nothing.
+    pub replica_paused_until: Duration,
+    /// The time that each of its replies takes longer.
+    pub reply_delay: Duration,
     /// The code that answers its requests, if that is not [`Server::apply`].
     pub wrapper: Option<Wrapper>,
     pub(super) down_until: Duration,
@@ -69,7 +76,7 @@ pub(super) fn reset() {
 }
 
 impl Server {
-    /// The one confirmation that a server with a replica gives.
+    /// A confirmation that fails now and then.
     pub const CONFIRM: Confirm = Confirm::replicas(1).timeout(ACK_TIMEOUT);
 
     /// Executes `op` as a correct server does.
@@ -118,8 +125,8 @@ impl Server {
         if now() < self.refusing.1 {
             return (Err(BackendError::from_server(self.refusing.0, "refused for a while")), now());
         }
-        if let Op::WaitReplicas { .. } = op {
-            let (at, limit) = (link.state().replicated, now() + ACK_TIMEOUT);
+        if let Op::WaitReplicas { confirm, .. } = op {
+            let (at, limit) = (link.state().replicated, now() + timeout_of(*confirm));
             return (Ok(Response::AckedReplicas((at <= limit).into())), at.min(limit));
         }
         self.tracking = self.listeners.iter().map(|(_, it)| it.id()).find(|id| *id == link.id());
@@ -149,7 +156,8 @@ impl Server {
             return Some(Duration::MAX);
         }
         let longest = random(|it| if it.chance(30) { 300 } else { 10 });
-        let at = last.max(now() + random(|it| it.ms(0, longest)));
+        let distance = self.replica_distance.unwrap_or_else(|| random(|it| it.ms(0, longest)));
+        let at = last.max(now() + distance).max(self.replica_paused_until);
         let mut earlier = std::mem::take(&mut self.replica);
         while earlier.get(1).is_some_and(|(at, _)| *at <= now()) {
             earlier.pop_front();

@@ -32,6 +32,10 @@ use crate::{
     time::Timestamp,
 };
 
+/// The connections that other work may have beside patient writes, even beyond the size of the pool. Otherwise a replica's
+/// pause would keep grants and the ends of runs from the primary.
+const RESERVE: usize = 2;
+
 /// Connections to one server, opened on demand.
 pub struct Pool {
     this: Weak<Self>,
@@ -48,9 +52,10 @@ pub struct Pool {
 
 struct State {
     queue: JobQueue,
-    /// The number of [`Checkout`]s, and of those among them that open a connection.
+    /// The number of [`Checkout`]s, of those among them that open a connection, and of those with patient writes.
     busy: usize,
     opening: usize,
+    patient: usize,
     /// The last time that a connection came back in working order while jobs waited.
     progress_at: Timestamp,
     /// Whether a signal has interrupted a read. The program's threads then leave the sockets to the pool's own, because the
@@ -92,6 +97,7 @@ impl Pool {
             queue,
             busy: 0,
             opening: 0,
+            patient: 0,
             progress_at: Timestamp::default(),
             has_signals: false,
         });
@@ -133,7 +139,7 @@ impl Pool {
     /// Checks an idle connection out, unless it would pass jobs that wait.
     fn try_checkout(&self) -> Option<Checkout> {
         let (pool, mut state) = (self.this.upgrade()?, lock(&self.state));
-        if !state.queue.is_empty() || state.busy == self.size || state.has_signals {
+        if !state.queue.is_empty() || state.busy >= self.size || state.has_signals {
             return None;
         }
         let slot = self.idle_slot().filter(|slot| !self.distrusts(slot))?;
@@ -177,7 +183,7 @@ impl Pool {
             let deadline = match (ticket.sent_at(), kind) {
                 // Each step has a timeout. A caller that left earlier would try again with its token, and the rollback of
                 // this attempt would then delete that grant.
-                (Some(_), Kind::Confirmed(..)) => Timestamp::NEVER,
+                (Some(_), Kind::Confirmed(..) | Kind::Patient(..)) => Timestamp::NEVER,
                 (Some(sent_at), _) => sent_at + limit,
                 (None, _) => queued_at.max(state.progress_at) + limit,
             };
@@ -197,8 +203,9 @@ impl Pool {
     /// Starts the tasks that the jobs need.
     fn schedule(&self, mut state: MutexGuard<'_, State>) {
         let mut tasks: Vec<BoxFuture<'static, ()>> = Vec::new();
-        while state.busy < self.size {
-            let first = state.queue.ready().next().map(|job| job.timeout);
+        while state.busy < self.size || state.patient > 0 && state.busy < state.patient + RESERVE {
+            let takes_patient = state.busy < self.size;
+            let first = state.queue.ready(takes_patient).next().map(|job| job.timeout);
             let Some((limit, pool)) = first.and_then(|limit| Some((limit, self.this.upgrade()?)))
             else {
                 break;
@@ -209,13 +216,15 @@ impl Pool {
                 }
                 Some(slot) => {
                     let mut checkout = Checkout::new(pool, &mut state, Some(slot));
-                    let (jobs, keys) = state.queue.take_group(self.endpoint.now());
+                    let (jobs, keys) = state.queue.take_group(takes_patient, self.endpoint.now());
                     checkout.keys = keys;
+                    checkout.is_patient = jobs.iter().any(|job| job.work.kind().is_patient());
+                    state.patient += usize::from(checkout.is_patient);
                     tasks.push(Box::pin(checkout.send(jobs)));
                 }
                 None => {
                     let most = if self.endpoint.is_outage() { 1 } else { self.size };
-                    if state.opening >= state.queue.ready().take(most).count() {
+                    if state.opening >= state.queue.ready(takes_patient).take(most).count() {
                         break;
                     }
                     tasks.push(Box::pin(Checkout::new(pool, &mut state, None).open()));
@@ -224,6 +233,14 @@ impl Pool {
         }
         drop(state);
         tasks.into_iter().for_each(|task| self.endpoint.io().spawn_background(task));
+    }
+
+    /// Returns whether other work waits for the connections of patient writes, because the server accepts no more.
+    fn is_starving(&self) -> bool {
+        let state = lock(&self.state);
+        state.busy == state.patient + state.opening
+            && state.queue.ready(false).next().is_some()
+            && self.endpoint.is_outage()
     }
 
     async fn open(&self) -> Result<Slot, BackendError> {
@@ -312,6 +329,7 @@ struct Checkout {
     pool: Arc<Pool>,
     slot: Option<Slot>,
     is_opening: bool,
+    is_patient: bool,
     /// The keys whose next jobs wait for this connection.
     keys: Vec<Key>,
 }
@@ -321,7 +339,7 @@ impl Checkout {
     fn new(pool: Arc<Pool>, state: &mut State, slot: Option<Slot>) -> Self {
         state.busy += 1;
         state.opening += usize::from(slot.is_none());
-        Self { pool, is_opening: slot.is_none(), slot, keys: Vec::new() }
+        Self { pool, is_opening: slot.is_none(), is_patient: false, slot, keys: Vec::new() }
     }
 
     fn connection(&self) -> Option<&RedisConnection> {
@@ -358,7 +376,7 @@ impl Checkout {
             limit = limit.max(self.pool.endpoint.timeouts().response);
         }
         let now = self.pool.endpoint.now();
-        let outcomes = match execute(connection, &self.pool.replicas, &jobs, now, limit).await {
+        let outcomes = match execute(connection, &self.pool, &jobs, now, limit).await {
             Ok(outcomes) => outcomes,
             Err(error) => (0..jobs.len()).map(|at| (at, Err(error.clone()))).collect(),
         };
@@ -379,6 +397,7 @@ impl Drop for Checkout {
         state.busy -= 1;
         state.has_signals |= was_interrupted;
         state.opening -= usize::from(self.is_opening);
+        state.patient -= usize::from(self.is_patient);
         state.queue.release(&self.keys);
         if works && !self.is_opening && !state.queue.is_empty() {
             state.progress_at = self.pool.endpoint.now();
@@ -390,7 +409,7 @@ impl Drop for Checkout {
 /// Executes `jobs`, which are of one kind. Returns the outcomes that their callers do not have yet, each with its job's place.
 async fn execute(
     connection: &RedisConnection,
-    replicas: &Replicas,
+    pool: &Pool,
     jobs: &[Job],
     now: Timestamp,
     limit: Duration,
@@ -416,13 +435,13 @@ async fn execute(
     let limit = connection.prepare(needs_check, now, limit).await?;
     let responses = connection.exchange_all(&ops, limit).await.into_iter();
     let mut ended: Vec<_> = responses.map(|it| connection.conclude(it)).enumerate().collect();
-    let mut group = ConfirmGroup::new(connection, replicas, &confirmed)?;
+    let mut group = ConfirmGroup::new(connection, &pool.replicas, &confirmed)?;
     while !group.has_ended() {
         // A busy lock is no reason to wait for replicas.
         for (at, response) in ended {
             jobs[at].ticket.finish(|| response.map(Done::Op));
         }
-        ended = group.step().await;
+        ended = group.step(|| pool.is_starving()).await;
     }
     Ok(ended.into_iter().map(|(at, response)| (at, response.map(Done::Op))).collect())
 }

@@ -33,12 +33,23 @@ pub(super) enum Kind {
     Op,
     /// With the timeout of each reply.
     Confirmed(Confirm, Duration),
+    /// The same for writes with [`Patience`](crate::op::Patience), which may keep their connection for seconds.
+    Patient(Confirm, Duration),
     Batch,
+}
+
+impl Kind {
+    pub(super) const fn is_patient(self) -> bool {
+        matches!(self, Self::Patient(..))
+    }
 }
 
 impl Work {
     pub(super) fn kind(&self) -> Kind {
         match self {
+            Self::Op(Op::Confirmed(op), _) if op.patience.is_some() => {
+                Kind::Patient(op.confirm, op.each)
+            }
             Self::Op(Op::Confirmed(op), _) => Kind::Confirmed(op.confirm, op.each),
             Self::Op(..) => Kind::Op,
             Self::Batch(_) => Kind::Batch,
@@ -140,9 +151,10 @@ impl JobQueue {
         self.jobs.push_back(job);
     }
 
-    /// Returns the jobs that could be sent now.
-    pub(super) fn ready(&self) -> impl Iterator<Item = &Job> {
-        self.jobs.iter().filter(|job| self.is_ready(job))
+    /// Returns the jobs that could be sent now, with or without the patient ones.
+    pub(super) fn ready(&self, takes_patient: bool) -> impl Iterator<Item = &Job> {
+        let ready = self.jobs.iter().filter(|job| self.is_ready(job));
+        ready.filter(move |job| takes_patient || !job.work.kind().is_patient())
     }
 
     fn is_ready(&self, job: &Job) -> bool {
@@ -160,8 +172,12 @@ impl JobQueue {
 
     /// Takes the first job that is ready, and those that share its pipeline. Returns them with the keys that are in use until
     /// [`JobQueue::release`].
-    pub(super) fn take_group(&mut self, now: Timestamp) -> (Vec<Job>, Vec<Key>) {
-        let kind = self.ready().next().map(|job| job.work.kind());
+    pub(super) fn take_group(
+        &mut self,
+        takes_patient: bool,
+        now: Timestamp,
+    ) -> (Vec<Job>, Vec<Key>) {
+        let kind = self.ready(takes_patient).next().map(|job| job.work.kind());
         let (mut group, mut keys) = (Vec::new(), 0);
         for job in self.take_all() {
             let is_due = Some(job.work.kind()) == kind && self.is_ready(&job);
@@ -202,12 +218,12 @@ mod tests {
     fn job_waits_for_the_one_ahead_with_its_key() {
         let (mut queue, now) = (JobQueue::new(true), Timestamp::default());
         queue.push(job(inspect("a")));
-        let (_, first) = queue.take_group(now);
+        let (_, first) = queue.take_group(true, now);
         ["a", "b"].into_iter().for_each(|key| queue.push(job(inspect(key))));
-        assert_eq!(queue.take_group(now).1[0].as_bytes(), b"b");
-        assert_eq!(queue.ready().count(), 0);
+        assert_eq!(queue.take_group(true, now).1[0].as_bytes(), b"b");
+        assert_eq!(queue.ready(true).count(), 0);
         queue.release(&first);
-        assert_eq!(queue.take_group(now).1, first);
+        assert_eq!(queue.take_group(true, now).1, first);
     }
 
     #[test]
@@ -217,7 +233,7 @@ mod tests {
             queue.push(job(inspect("a").confirmed(Some(Confirm::replicas(count)), Duration::ZERO)));
         }
         for (size, count) in [(MAX_KEYS, 1), (MAX_KEYS, 2), (1, 1), (1, 2)] {
-            let (group, _) = queue.take_group(now);
+            let (group, _) = queue.take_group(true, now);
             let kind = Kind::Confirmed(Confirm::replicas(count), Duration::ZERO);
             assert!(group.len() == size && group.iter().all(|job| job.work.kind() == kind));
         }

@@ -326,9 +326,11 @@ impl SeveralValues {
             );
         }
         let (timeout, seed) = (client.state.timeouts.response, client.state.next_seed());
-        let access = ValueAccess::new(transaction, timeout, self.deadline, seed, self.read_at);
+        let access = ValueAccess::new(transaction, timeout, self.deadline, seed, self.read_at)
+            .confirmed(confirm)
+            .after_conflict(self.summary.conflicts > 0);
         let place = self.place.get_or_insert_default();
-        Ok(super::access::send(client, access.confirmed(confirm), place, Waits::AfterFailure).await)
+        Ok(super::access::send(client, access, place, Waits::AfterFailure).await)
     }
 
     fn first(&self) -> &ValueRequest {

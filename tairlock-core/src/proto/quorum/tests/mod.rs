@@ -292,6 +292,7 @@ fn unsupported_op_is_refused_before_sending() {
         confirm: Confirm::replicas(1),
         each: TIMEOUT,
         is_urgent: false,
+        patience: None,
     };
     for (op, remedy) in [
         (Op::Resize { key: key.clone(), permits: 2 }, "use one server or a cluster"),

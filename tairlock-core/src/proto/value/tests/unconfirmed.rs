@@ -92,8 +92,7 @@ fn write_that_another_client_may_have_consumed_is_not_repeated() {
 fn denied_barrier_is_skipped_only_for_an_inherited_read() {
     let denied = || {
         let (op, confirm) = (request().read().to_op(), Confirm::replicas(1));
-        let mut sequence =
-            ConfirmSequence::new(&ConfirmedOp { op, confirm, each: LIMIT, is_urgent: false });
+        let mut sequence = ConfirmSequence::new(&ConfirmedOp::new(op, confirm, LIMIT));
         assert!(sequence.on_reply(Ok(Response::KeyMissing)).is_none());
         sequence.on_reply(Err(BackendError::new(BackendErrorKind::Permission, "no"))).unwrap()
     };

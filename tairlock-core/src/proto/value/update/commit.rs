@@ -95,7 +95,7 @@ impl Commit {
                     self.has_settled = true;
                 }
                 Step::Send { id, channel, op, timeout } => {
-                    queue.committer.due = now + timeout;
+                    queue.committer.due = now + timeout + op.patience_left(now);
                     return Step::Send { id, channel, op, timeout };
                 }
                 Step::Wait(until) => {

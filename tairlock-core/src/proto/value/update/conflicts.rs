@@ -145,6 +145,11 @@ impl Conflicts {
         pause
     }
 
+    /// Returns whether a write has met a conflict since the last commit.
+    pub(super) const fn is_losing(&self) -> bool {
+        self.pauses.is_some()
+    }
+
     pub(super) const fn is_pause_deferred(&self) -> bool {
         self.deferred_pause.is_some()
     }

@@ -191,6 +191,7 @@ impl UpdateQueue {
     /// Ends the updates that wait, and those whose changes were not sent.
     pub(in crate::proto::value) fn close(&mut self) {
         self.is_closed = true;
+        self.flight.iter_mut().for_each(|flight| flight.access.stop_waiting());
         let members = mem::take(&mut self.open).finish(GroupOutcome::Closed);
         self.woken.extend(members.into_iter().filter_map(|member| member.waker));
         self.woken.extend(mem::take(&mut self.waiters).into_values().map(|waiter| waiter.waker));
@@ -389,9 +390,13 @@ impl UpdateQueue {
         // An outdated copy may be why it has panicked or timed out, and would end every later update in the same way.
         self.discard_copy();
         self.waiters.remove(&sequence);
-        let in_flight = self.flight.as_mut().map(|flight| &mut flight.group);
-        // The next one sets the timer.
-        self.woken.extend(in_flight.and_then(|group| group.leave(sequence)));
+        if let Some(Flight { group, access, .. }) = &mut self.flight {
+            // The next one sets the timer.
+            self.woken.extend(group.leave(sequence));
+            if group.first_waiting().is_none() {
+                access.stop_waiting();
+            }
+        }
         if self.open.member(sequence).is_some() {
             // Nobody would expect the change any more once it is written.
             self.open.leave(sequence);
