@@ -1,4 +1,4 @@
-//! A TCP link that can be cut, stalled and mended, whatever the protocol.
+//! A TCP link that can be cut, stalled, delayed and mended, whatever the protocol.
 //!
 //! Replication is not the protocol of commands and replies that `Proxy` reads, so a link does not parse
 //! its bytes.
@@ -6,9 +6,9 @@
 use std::{
     io::{self, Read as _, Write as _},
     net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc},
     thread::{self, JoinHandle},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 /// A link from a free port of 127.0.0.1 to one address; it ends when dropped.
@@ -30,6 +30,8 @@ struct State {
     mode: LinkMode,
     open: Vec<TcpStream>,
     backs_off: bool,
+    /// The time that bytes take from the far end; `None` if the link cannot delay them.
+    delay: Option<Duration>,
     /// The address that has replaced the first one.
     redirected: Option<SocketAddr>,
     /// The offset and the bytes by which a stalled sender names itself in its first message.
@@ -118,6 +120,11 @@ impl TcpLink {
         self.shared.lock().stalled_sender = Some((offset, name.to_vec()));
     }
 
+    /// Lets the bytes from the far end take this time. It applies to the connections that were opened after the first call.
+    pub fn delay(&self, by: Duration) {
+        self.shared.lock().delay = Some(by);
+    }
+
     /// Accepts connections and passes bytes again.
     pub fn mend(&self) {
         self.set(LinkMode::Whole);
@@ -147,14 +154,41 @@ fn join(shared: &Arc<Shared>, near: TcpStream, upstream: SocketAddr) -> io::Resu
     near.set_nodelay(true)?;
     far.set_nodelay(true)?;
     shared.lock().open.extend([near.try_clone()?, far.try_clone()?]);
-    for (from, to) in [(near.try_clone()?, far.try_clone()?), (far, near)] {
+    let has_delay = shared.lock().delay.is_some();
+    for (from, to, is_delayed) in
+        [(near.try_clone()?, far.try_clone()?, false), (far, near, has_delay)]
+    {
         let shared = Arc::clone(shared);
-        thread::spawn(move || pass(&shared, from, to));
+        thread::spawn(move || {
+            if is_delayed {
+                pass_delayed(&shared, &from, &to);
+            } else {
+                pass(&shared, &from, |bytes| (&to).write_all(bytes).is_ok());
+            }
+            _ = from.shutdown(Shutdown::Both);
+            _ = to.shutdown(Shutdown::Both);
+        });
     }
     Ok(())
 }
 
-fn pass(shared: &Shared, mut from: TcpStream, mut to: TcpStream) {
+/// Reads on while earlier bytes are under way, so that their delays do not add up.
+fn pass_delayed(shared: &Shared, from: &TcpStream, mut to: &TcpStream) {
+    let (sender, chunks) = mpsc::channel::<(Instant, Vec<u8>)>();
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            chunks.into_iter().try_for_each(|(due, bytes)| {
+                #[expect(clippy::disallowed_methods, reason = "the delay is the fault")]
+                thread::sleep(due.saturating_duration_since(Instant::now()));
+                to.write_all(&bytes)
+            })
+        });
+        let due = || Instant::now() + shared.lock().delay.unwrap_or_default();
+        pass(shared, from, move |bytes| sender.send((due(), bytes.to_vec())).is_ok());
+    });
+}
+
+fn pass(shared: &Shared, mut from: &TcpStream, deliver: impl Fn(&[u8]) -> bool) {
     let mut buffer = [0; 16 * 1024];
     let mut first = None;
     while let Ok(count @ 1..) = from.read(&mut buffer) {
@@ -169,12 +203,10 @@ fn pass(shared: &Shared, mut from: TcpStream, mut to: TcpStream) {
             #[expect(clippy::disallowed_methods, reason = "the delay is the fault")]
             thread::sleep(stalled_at.elapsed() / 8);
         }
-        if to.write_all(&buffer[..count]).is_err() {
+        if !deliver(&buffer[..count]) {
             break;
         }
     }
-    _ = from.shutdown(Shutdown::Both);
-    _ = to.shutdown(Shutdown::Both);
 }
 
 impl Drop for TcpLink {

@@ -1,15 +1,14 @@
 //! The last release and this tree on one server, each as a process of `src/main.rs`.
 
-use std::{
-    env, fs,
-    path::{Path, PathBuf},
-    process::{Command, Stdio},
-    thread,
+use std::{path::Path, process::Command, thread};
+
+use tairlock_tests::Server;
+
+use crate::{
+    raw, redis,
+    released::{self, output},
+    tair,
 };
-
-use tairlock_tests::{Server, binaries::skip_if_allowed};
-
-use crate::{raw, redis, tair};
 
 const RELEASE: &str = "6131bdd7";
 const TURNS: usize = 25;
@@ -36,56 +35,9 @@ impl Member<'_> {
     }
 }
 
-#[track_caller]
-fn output(command: &mut Command) -> String {
-    let output = command.output().expect("the program starts");
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).expect("text").trim_end().to_owned()
-}
-
-/// Builds the program against the release.
-fn build_released() -> PathBuf {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let root = here.join("../..");
-    let git = || {
-        let mut git = Command::new("git");
-        git.current_dir(&root);
-        git
-    };
-    let found = git().args(["cat-file", "-e", RELEASE]).output();
-    if !found.is_ok_and(|found| found.status.success()) {
-        skip_if_allowed("the git history");
-        panic!(
-            "the mixed fleet builds commit {RELEASE}; clone with git, or run `git fetch --unshallow`"
-        );
-    }
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(RELEASE);
-    for inner in ["release", "src"] {
-        fs::create_dir_all(folder.join(inner)).expect("a folder");
-    }
-    // The files get the time of their commit, so cargo builds them once.
-    let mut archive = git().args(["archive", RELEASE]).stdout(Stdio::piped()).spawn().expect("git");
-    let sources = archive.stdout.take().expect("it is piped");
-    output(Command::new("tar").arg("-xC").arg(folder.join("release")).stdin(sources));
-    assert!(archive.wait().expect("git ends").success(), "git has no revision {RELEASE}");
-    for (from, to) in [
-        (here.join("released.toml"), "Cargo.toml"),
-        (here.join("src/main.rs"), "src/main.rs"),
-        // Today's versions, so that builds of the dependencies are shared.
-        (root.join("Cargo.lock"), "Cargo.lock"),
-    ] {
-        fs::copy(from, folder.join(to)).expect(to);
-    }
-    // In the workspace's own folder, where most dependencies are built already.
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("..");
-    let mut cargo = Command::new(env!("CARGO"));
-    output(cargo.args(["build", "--quiet", "--target-dir"]).arg(&target).current_dir(&folder));
-    target.join("debug/released-fleet-member")
-}
-
 #[test]
 fn release_and_tree_share_a_server() {
-    let released = build_released();
+    let released = released::build(RELEASE, "fleet-member");
     for server in [redis, tair].into_iter().map(|start| start()) {
         let url = server.url();
         let old = Member { program: &released, url: &url };

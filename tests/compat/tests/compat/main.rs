@@ -3,6 +3,7 @@
 mod fleet;
 mod formats;
 mod old_names;
+mod released;
 mod unreadable;
 
 use redis::FromRedisValue;

@@ -7,6 +7,7 @@ mod overload;
 mod programs;
 mod scenarios;
 mod seeded;
+mod troubles;
 mod world;
 
 use std::time::Duration;

@@ -1,0 +1,121 @@
+//! The table of mild troubles on virtual time, where a busy machine decides nothing.
+//!
+//! Scripts, sockets and the early `WAIT` are not simulated. `tests/tests/deployments/troubles.rs` checks their commands.
+
+#[path = "../../../compat/troubles/asynchronous.rs"]
+mod asynchronous;
+#[path = "../../../compat/troubles/table.rs"]
+mod table;
+
+use table::{CLIENTS, END, ONSET, Row, Trouble, Work, ms};
+use tairlock::{ClientBuilder, Confirm};
+use tairlock_core::proto::Quorum;
+use tairlock_offline::world::{Machine, Setup, now, server, simulate, sleep, sleep_until};
+use tokio::sync::oneshot;
+
+const MANUAL: &str = include_str!("../../../../docs/reference/reliability.md");
+const CONFIRMED: [Confirm; 2] = [Confirm::replicas(1), Confirm::degrading_after(1, ms(60_000))];
+const ANY: [Confirm; 2] = [Confirm::none(), Confirm::replicas(1)];
+
+async fn begin(trouble: Trouble, machines: &[Machine]) {
+    let time = trouble.time();
+    match trouble {
+        Trouble::SlowReplies | Trouble::SlowMember => server(0, |it| it.reply_delay = time),
+        Trouble::BlockedExecutor => {
+            while now() < END {
+                machines.iter().for_each(|it| it.condition().stalled_until = now() + time);
+                sleep(time + ms(1)).await;
+            }
+        }
+        Trouble::DistantReplica | Trouble::LaggingReplica => {
+            server(0, |it| it.replica_distance = Some(time))
+        }
+        Trouble::PausedReplica | Trouble::LongPausedReplica => {
+            server(0, |it| it.replica_paused_until = now() + time)
+        }
+        Trouble::ClosedConnections | Trouble::RestartedReplica | Trouble::FlushedScripts => {
+            unreachable!("{trouble:?} needs a real server")
+        }
+    }
+}
+
+async fn play(trouble: Trouble, confirm: Confirm) -> Row {
+    let is_confirmed = confirm != Confirm::none();
+    if is_confirmed {
+        server(0, |it| it.replica_distance = Some(ms(1)));
+        server(0, |it| it.replicate());
+    }
+    let quorum = (trouble == Trouble::SlowMember).then(|| Quorum::new(3, None).unwrap());
+    let options = |it: ClientBuilder| {
+        if is_confirmed { it.confirm(confirm).confirm_writes(true) } else { it }
+    };
+    let start = |number: u32| {
+        Machine::start(&number.to_string(), Setup { quorum, ..Setup::default() }, options)
+    };
+    let machines: Vec<_> = (0..CLIENTS).map(start).collect();
+    let (mut ends, mut row) = (Vec::new(), Row::default());
+    for (at, work, number) in trouble.calls(quorum.is_some()) {
+        let (machine, (sender, end)) = (&machines[(number % CLIENTS) as usize], oneshot::channel());
+        let call = asynchronous::calls::make(machine.client.clone(), work, number, trouble.wait());
+        machine.spawn(async move {
+            sleep_until(at).await;
+            _ = sender.send(call.await);
+        });
+        ends.push((work, end));
+    }
+    sleep(ONSET).await;
+    begin(trouble, &machines).await;
+    for (work, end) in ends {
+        row.record(work, end.await.unwrap());
+    }
+    row
+}
+
+#[track_caller]
+fn assert_clean(trouble: Trouble, settings: &[Confirm]) {
+    for (seed, &confirm) in (0..).zip(settings) {
+        let verdict = simulate(seed, play(trouble, confirm)).judge(trouble, MANUAL);
+        verdict.unwrap_or_else(|row| panic!("{trouble:?} with {confirm:?}: {row}"));
+    }
+}
+
+#[test]
+fn slow_replies_fail_no_call() {
+    assert_clean(Trouble::SlowReplies, &ANY);
+    assert_clean(Trouble::SlowMember, &[Confirm::none()]);
+}
+
+#[test]
+fn blocked_executor_fails_no_call() {
+    assert_clean(Trouble::BlockedExecutor, &ANY);
+}
+
+#[test]
+fn distant_replica_fails_no_call() {
+    assert_clean(Trouble::DistantReplica, &CONFIRMED);
+    assert_clean(Trouble::LaggingReplica, &CONFIRMED);
+}
+
+#[test]
+fn paused_replica_fails_no_call_that_can_wait() {
+    assert_clean(Trouble::PausedReplica, &CONFIRMED);
+    assert_clean(Trouble::LongPausedReplica, &CONFIRMED);
+}
+
+#[test]
+fn judge_excuses_only_the_error_of_a_limit_that_the_manual_states() {
+    for (work, error, manual, is_clean) in [
+        (Work::TryLock, "NotReplicated", MANUAL, true),
+        (Work::TryLock, "NotReplicated", "", false),
+        (Work::TryLock, "Backend", MANUAL, false),
+        (Work::Lock, "NotReplicated", MANUAL, false),
+    ] {
+        let mut row = Row::default();
+        row.record(work, Err(error.into()));
+        assert_eq!(
+            row.judge(Trouble::PausedReplica, manual).is_ok(),
+            is_clean,
+            "{work:?}: {error}"
+        );
+    }
+}
