@@ -1,7 +1,7 @@
 //! [`ConfirmGroup`]: confirmed operations that share a connection, and one `WAIT`.
 
 use super::{
-    connection::RedisConnection,
+    connection::{Ended, RedisConnection},
     replicas::{Count, EarlyWait, Replicas, SLICE},
 };
 use crate::{
@@ -17,9 +17,6 @@ use crate::{
 
 /// The reply to a step, or the response of an operation.
 type Outcome = Result<Response, BackendError>;
-
-/// The responses of the operations that have ended, each with its place in the group.
-type Ended = Vec<(usize, Outcome)>;
 
 /// Operations with the same [`Confirm`](crate::Confirm), on a connection that nobody else uses.
 ///

@@ -73,6 +73,9 @@ pub struct RedisConnection {
     subscriber: Option<InvalidationSubscriber>,
 }
 
+/// The responses of the operations that have ended, each with its place in their group.
+pub(super) type Ended = Vec<(usize, Result<Response, BackendError>)>;
+
 /// The replies to the commands that followed a group of operations in their first pipeline.
 pub(super) struct Trailing {
     pub(super) replies: Vec<Reply>,
@@ -399,6 +402,9 @@ impl RedisConnection {
         let mut now = self.endpoint.now();
         let deadline = now + timeout;
         let mut remaining = self.prepare(|idle| op.needs_check(idle), now, timeout).await?;
+        if remaining < timeout && !self.shares_timeout(op) {
+            (now, remaining) = (self.endpoint.now(), timeout);
+        }
         let mut exchange = self.begin(op, ask, remaining);
         loop {
             let response = match self.send_within(exchange.next_batch(), now, remaining).await {
@@ -410,8 +416,20 @@ impl RedisConnection {
                 return self.conclude(response);
             }
             now = self.endpoint.now();
-            remaining = deadline.since(now);
+            remaining = if self.shares_timeout(op) { deadline.since(now) } else { timeout };
         }
+    }
+
+    /// Returns whether all round trips of `op` share one timeout, because an acquire or a vote must end by a certain time.
+    ///
+    /// Otherwise each reply has the whole timeout. A server that takes 60 % of it would fail every operation with a second
+    /// round trip, such as the release of a lock that has waiters.
+    pub(super) fn shares_timeout(&self, op: &Op) -> bool {
+        self.endpoint.settings.member.is_some()
+            || matches!(
+                op,
+                Op::Acquire { .. } | Op::AcquireFenced { .. } | Op::AcquireBatch(_) | Op::Enter(_)
+            )
     }
 
     fn begin(&self, op: &Op, ask: bool, timeout: Duration) -> Exchange<'_> {
@@ -435,13 +453,28 @@ impl RedisConnection {
     pub(super) async fn exchange_before(
         &self,
         ops: &[(&Op, bool)],
-        mut trailer: Batch,
+        trailer: Batch,
         timeout: Duration,
     ) -> (Vec<Result<Response, BackendError>>, Option<Trailing>) {
+        let (mut done, trailing) = self.exchange_in_rounds(ops, trailer, timeout, |_| {}).await;
+        done.sort_unstable_by_key(|(at, _)| *at);
+        (done.into_iter().map(|(_, response)| response).collect(), trailing)
+    }
+
+    /// As [`exchange_before`](Self::exchange_before). `between_rounds` may take the responses so far, so that they do not
+    /// wait for the further round trips of other operations.
+    pub(super) async fn exchange_in_rounds(
+        &self,
+        ops: &[(&Op, bool)],
+        mut trailer: Batch,
+        timeout: Duration,
+        between_rounds: impl Fn(&mut Ended),
+    ) -> (Ended, Option<Trailing>) {
         let mut trailing = None;
         let begin = |&(op, ask): &(&Op, bool)| self.begin(op, ask, timeout);
         let mut open: Vec<_> = ops.iter().map(begin).enumerate().collect();
-        let (deadline, mut done) = (self.endpoint.now() + timeout, Vec::with_capacity(ops.len()));
+        let (mut deadline, mut done) =
+            (self.endpoint.now() + timeout, Vec::with_capacity(ops.len()));
         while !open.is_empty() {
             let batches: Vec<Batch> = open.iter().map(|(_, it)| it.next_batch()).collect();
             let mut counts = batches.iter().map(Vec::len).collect::<Vec<_>>().into_iter();
@@ -470,9 +503,14 @@ impl RedisConnection {
                     done.extend(open.drain(..).map(fail));
                 }
             }
+            if !open.is_empty() {
+                between_rounds(&mut done);
+            }
+            if open.iter().any(|(at, _)| !self.shares_timeout(ops[*at].0)) {
+                deadline = self.endpoint.now() + timeout;
+            }
         }
-        done.sort_unstable_by_key(|(at, _)| *at);
-        (done.into_iter().map(|(_, response)| response).collect(), trailing)
+        (done, trailing)
     }
 
     /// Closes the connection if `response` shows that it is of no use any more.

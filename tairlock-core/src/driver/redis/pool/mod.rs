@@ -18,7 +18,10 @@ use queue::{Done, Job, JobQueue, Kind, Ticket, Work};
 use slots::{Pooled, Slot, Slots, Stack};
 
 use super::{
-    confirm::ConfirmGroup, connection::RedisConnection, endpoint::Endpoint, replicas::Replicas,
+    confirm::ConfirmGroup,
+    connection::{Ended, RedisConnection},
+    endpoint::Endpoint,
+    replicas::Replicas,
 };
 use crate::{
     BackendError, BackendErrorKind, Key,
@@ -432,9 +435,20 @@ async fn execute(
         ops.iter().any(|(op, _)| op.needs_check(idle))
             || confirmed.iter().any(|(confirmed, _)| confirmed.op.needs_check(idle))
     };
-    let limit = connection.prepare(needs_check, now, limit).await?;
-    let responses = connection.exchange_all(&ops, limit).await.into_iter();
-    let mut ended: Vec<_> = responses.map(|it| connection.conclude(it)).enumerate().collect();
+    let between_rounds = |ended: &mut Ended| {
+        for (at, response) in ended.drain(..) {
+            let response = connection.conclude(response);
+            jobs[at].ticket.finish(|| response.map(Done::Op));
+        }
+        let restarted = jobs.iter().zip(&ops).filter(|(_, (op, _))| !connection.shares_timeout(op));
+        restarted.for_each(|(job, _)| job.ticket.restart_timeout(connection.now()));
+    };
+    if connection.prepare(needs_check, now, limit).await? < limit {
+        between_rounds(&mut Ended::new());
+    }
+    let (ended, _) = connection.exchange_in_rounds(&ops, Batch::new(), limit, between_rounds).await;
+    let mut ended: Ended =
+        ended.into_iter().map(|(at, it)| (at, connection.conclude(it))).collect();
     let mut group = ConfirmGroup::new(connection, &pool.replicas, &confirmed)?;
     while !group.has_ended() {
         // A busy lock is no reason to wait for replicas.

@@ -97,9 +97,14 @@ struct Progress {
 }
 
 impl Ticket {
-    /// Returns the time at which the job got a connection.
+    /// Returns the time at which the job got a connection, or at which its timeout has begun again.
     pub(super) fn sent_at(&self) -> Option<Timestamp> {
         lock(&self.0).sent_at
+    }
+
+    /// Gives the job's next reply its whole timeout.
+    pub(super) fn restart_timeout(&self, now: Timestamp) {
+        lock(&self.0).sent_at = Some(now);
     }
 
     pub(super) fn poll(&self, cx: &Context<'_>) -> Poll<Result<Done, BackendError>> {
