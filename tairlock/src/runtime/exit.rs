@@ -1,4 +1,4 @@
-//! The wait for releases at the end of a tokio runtime, on systems whose main thread cannot wait.
+//! The wait for releases at the end of a tokio runtime, on Windows, where the end of the process cannot wait.
 //!
 //! The runtime drops its tasks in any order, so this misses the guards of tasks that it drops later.
 

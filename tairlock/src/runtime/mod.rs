@@ -2,8 +2,10 @@
 
 #[cfg(all(feature = "redis", feature = "smol"))]
 mod dial;
-#[cfg(feature = "tokio")]
+#[cfg(all(feature = "tokio", any(test, not(unix))))]
 mod exit;
+#[cfg(feature = "tokio")]
+mod local_tasks;
 #[cfg(feature = "smol")]
 mod smol;
 #[cfg(feature = "redis")]
@@ -77,7 +79,7 @@ impl Io for AsyncIo {
         Ok(())
     }
 
-    #[cfg(feature = "tokio")]
+    #[cfg(all(feature = "tokio", any(test, not(unix))))]
     fn wait_at_executor_end(&self, barrier: &std::sync::Arc<tairlock_core::driver::ExitBarrier>) {
         exit::wait_at_runtime_end(barrier);
     }
@@ -221,7 +223,7 @@ impl Spawner {
     pub(crate) fn spawn(&self, task: BoxFuture<'static, ()>) {
         #[cfg(feature = "tokio")]
         if let Some(handle) = &self.tokio {
-            return drop(handle.spawn(task));
+            return local_tasks::spawn(handle, task);
         }
         if let Some(runtime) = Runtime::current() {
             runtime.spawn(task);

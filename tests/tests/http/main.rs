@@ -25,6 +25,7 @@ mod round_trips;
 mod same_request;
 mod self_healing;
 mod services;
+mod side_tasks;
 mod stock;
 mod stored_records;
 mod trailers;
