@@ -5,7 +5,6 @@
 //!
 //! The crate has no async runtime. Its module `driver` contains the async functions that both drivers run. With the
 //! feature `redis`, it has its own sockets and threads for the RESP2 subscriber, the sentinels and your callbacks.
-#![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod client;

@@ -100,7 +100,7 @@ impl LeaseWorker {
     /// # Errors
     /// [`BackendErrorKind::Config`] if the operating system provides no thread.
     pub(crate) fn ensure_running(self: &Arc<Self>) -> Result<(), BackendError> {
-        if !ExitBarrier::STOPS_MAIN_THREAD {
+        if !ExitBarrier::STOPS_PROCESS {
             self.wait_at_executor_end();
         }
         if self.is_running() {

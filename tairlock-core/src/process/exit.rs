@@ -1,16 +1,16 @@
 //! [`ExitBarrier`]: keeps a program alive until the releases of its dropped guards are complete.
 //!
 //! `main` drops a guard and returns, and the process ends before the lease worker has sent the
-//! release. The drop must not block, so the thread waits when it ends, in the destructor of a
-//! thread-local. By then its runtime has dropped every task, and tokio joins its other threads.
+//! release. The drop must not block, so the process waits in a handler of `atexit`. A thread that
+//! has dropped a guard also waits when it ends, so that whoever joins it finds the lock free.
 //!
-//! Other thread-locals may be gone at that point, and a panic would abort the process. So the wait
+//! Thread-locals may be gone at that point, and a panic would abort the process. So the wait
 //! logs nothing, and holds no part of the client that it could be the last to drop.
 
 use std::{
     cell::RefCell,
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
     time::Duration,
 };
 
@@ -21,6 +21,8 @@ use crate::time::{self, Timestamp};
 
 /// The longest time for which a request delays an exit, however long the response timeout is.
 const MAX_DELAY: Duration = Duration::from_secs(5);
+
+static OF_PROCESS: OnceLock<ProcessExit> = OnceLock::new();
 
 thread_local! {
     static OF_THREAD: ThreadExit = const { ThreadExit(RefCell::new(Vec::new())) };
@@ -51,15 +53,10 @@ pub(crate) struct ExitDelay {
 }
 
 impl ExitBarrier {
-    /// Whether the main thread waits by itself. With musl it runs no destructors, and on Windows it
-    /// runs them after the other threads were killed.
-    pub const STOPS_MAIN_THREAD: bool =
-        cfg!(any(all(target_os = "linux", target_env = "gnu"), target_vendor = "apple"));
+    /// Whether the end of the process waits by itself. Windows runs no handler at `process::exit`.
+    pub const STOPS_PROCESS: bool = cfg!(unix);
 
-    /// Creates the barrier of a client, at which the calling thread waits when it ends.
-    ///
-    /// That is usually the main thread. Nobody joins the threads on which smol and async-std drop
-    /// the guards of their tasks.
+    /// Creates the barrier of a client, at which the calling thread and the process wait when they end.
     pub(crate) fn new(response_timeout: Duration) -> Arc<Self> {
         let barrier = Arc::new(Self {
             limit: response_timeout.saturating_mul(2).min(MAX_DELAY),
@@ -68,6 +65,7 @@ impl ExitBarrier {
             fork: ForkDetector::default(),
         });
         barrier.enlist_thread();
+        ProcessExit::enlist(&barrier);
         barrier
     }
 
@@ -137,6 +135,43 @@ impl Drop for ThreadExit {
     }
 }
 
+/// The barriers at which a process waits when it ends.
+#[derive(Default)]
+struct ProcessExit {
+    barriers: Mutex<Vec<Weak<ExitBarrier>>>,
+    fork: ForkDetector,
+    /// A forked process has a list of its own. Otherwise one thread builds a client and locks the
+    /// mutex, another one forks, and the child waits for that mutex for ever.
+    of_child: OnceLock<Box<Self>>,
+}
+
+impl ProcessExit {
+    fn enlist(barrier: &Arc<ExitBarrier>) {
+        let first = OF_PROCESS.get_or_init(|| {
+            #[cfg(unix)]
+            super::at_exit::register(Self::wait);
+            Self::default()
+        });
+        let mut barriers = first.lock();
+        barriers.retain(|known| known.strong_count() > 0);
+        barriers.push(Arc::downgrade(barrier));
+    }
+
+    #[cfg(unix)]
+    extern "C" fn wait() {
+        let barriers = OF_PROCESS.get().map(|first| first.lock().clone()).unwrap_or_default();
+        barriers.iter().filter_map(Weak::upgrade).for_each(|barrier| barrier.wait());
+    }
+
+    /// Locks the list of the calling process.
+    fn lock(&self) -> MutexGuard<'_, Vec<Weak<ExitBarrier>>> {
+        if self.fork.is_forked() {
+            return self.of_child.get_or_init(Box::default).lock();
+        }
+        self.barriers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -166,6 +201,22 @@ mod tests {
         let _delay = barrier.delay(began);
         barrier.wait();
         assert!(time::now() >= began + SECOND / 50);
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn forked_process_waits_for_its_own_requests_only() {
+        let (barrier, began) = (ExitBarrier::new(SECOND), time::now());
+        let _of_parent = barrier.delay(began + SECOND * 86_400);
+        let locked = OF_PROCESS.get().expect("a barrier").lock();
+        let fork::Fork::Parent(child) = fork::fork().expect("a process") else {
+            let _own = ExitBarrier::new(SECOND / 10).delay(began);
+            OF_THREAD.with(|exit| exit.0.take());
+            std::process::exit(0);
+        };
+        drop(locked);
+        assert_eq!(fork::waitpid(child).expect("a status"), 0);
+        assert!(time::now() >= began + SECOND / 5);
     }
 
     #[test]

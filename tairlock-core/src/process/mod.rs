@@ -1,5 +1,7 @@
 //! The life of the process: its forks, and its end.
 
+#[cfg(unix)]
+mod at_exit;
 pub(crate) mod exit;
 
 use forkguard::Guard;

@@ -17,9 +17,9 @@ use crate::{
 /// If [`min_hold`](crate::Lock::min_hold) is not over, the key stays for the rest of it.
 ///
 /// The drop never blocks. The end of the thread or the program waits for the release instead, for
-/// at most two response timeouts and at most 5 s. On systems other than Linux with glibc and macOS,
-/// that needs tokio, and can miss the guards of tasks that still run. There, and with a connection
-/// of your own, call [`Client::close`](crate::Client::close) before the program ends.
+/// at most two response timeouts and at most 5 s. On Windows, only the end of a tokio runtime waits,
+/// and it can miss the guards of tasks that still run. There, and with a connection of your own,
+/// call [`Client::close`](crate::Client::close) before the program ends.
 #[derive(Debug)]
 #[must_use = "a guard that is dropped at once holds nothing: write `let _guard = …`, because `let _ = …` drops at once too"]
 pub struct LockGuard(pub(crate) Guard);

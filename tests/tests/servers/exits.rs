@@ -1,6 +1,8 @@
 //! The keys that are left when a program or a thread ends right after it has dropped its guards.
+//!
+//! `tests/exits` runs the tests in `any_libc` on statically linked holders, which `TAIRLOCK_HOLDER` names.
 
-use std::{thread, time::Duration};
+use std::{env, thread, time::Duration};
 
 use redis::Commands as _;
 use tairlock::{Client, LockGuard};
@@ -30,7 +32,8 @@ fn keys_after(servers: &[Server], runtime: &str, kind: &str, end: &str) -> u32 {
     servers.iter().for_each(Server::flush);
     let url = servers.iter().map(Server::url).collect::<Vec<_>>().join(",");
     let arguments = [&url, runtime, kind, end];
-    let mut holder = Program::start(env!("CARGO_BIN_EXE_holder"), &arguments).expect("a process");
+    let program = env::var("TAIRLOCK_HOLDER").unwrap_or(env!("CARGO_BIN_EXE_holder").into());
+    let mut holder = Program::start(&program, &arguments).expect("a process");
     assert_eq!(holder.line(), "\"holds\"", "{arguments:?}");
     let code = match end {
         "error" => 1,
@@ -56,7 +59,7 @@ fn assert_no_key_is_left(runtimes: &[&str], kinds: &[&str], ends: &[&str]) {
 
 #[test]
 fn guard_that_is_dropped_before_the_exit_leaves_no_key() {
-    let ends = ["return", "error", "panic", "cancel", "exit", "ended-task"];
+    let ends = ["return", "error", "panic", "cancel", "exit", "exit-elsewhere", "ended-task"];
     assert_no_key_is_left(&[TOKIO, OTHERS].concat(), &KINDS, &ends);
 }
 
@@ -72,13 +75,6 @@ fn exit_frees_a_majority_of_a_quorum() {
     for end in ["return", "running-task"] {
         assert!(keys_after(&servers, TOKIO[0], "plain", end) <= 1, "{end}");
     }
-}
-
-#[test]
-fn blocking_guards_that_are_released_in_the_background_leave_no_key() {
-    let servers = [server()];
-    keys_after(&servers, "blocking", "plain", "return");
-    assert_eq!(redis::cmd("DBSIZE").query::<u32>(&mut servers[0].cli()).expect("DBSIZE"), 0);
 }
 
 #[test]
@@ -102,6 +98,33 @@ fn finishing_body_keeps_its_keys_only_if_the_exit_cuts_it_off() {
                 );
             }
         }
+    }
+}
+
+/// These need neither smol nor a panic, which cannot unwind with the musl of `tests/install`.
+mod any_libc {
+    use super::*;
+
+    #[test]
+    fn two_hundred_calls_of_exit_leave_no_key() {
+        assert_no_key_is_left(TOKIO, &["plain"; 50], &["exit", "exit-elsewhere"]);
+    }
+
+    #[test]
+    fn end_of_main_leaves_no_key() {
+        assert_no_key_is_left(TOKIO, &KINDS, &["return", "running-task"]);
+    }
+
+    #[test]
+    fn exit_in_an_outage_gives_up_its_release() {
+        assert_eq!(keys_after(&[server()], TOKIO[0], "plain", "outage"), 1);
+    }
+
+    #[test]
+    fn blocking_guards_that_are_released_in_the_background_leave_no_key() {
+        let servers = [server()];
+        keys_after(&servers, "blocking", "plain", "return");
+        assert_eq!(redis::cmd("DBSIZE").query::<u32>(&mut servers[0].cli()).expect("DBSIZE"), 0);
     }
 }
 

@@ -5,19 +5,23 @@
 use std::{
     any::Any,
     future::pending,
+    io::{Read as _, Write as _},
+    net::TcpStream,
     pin::Pin,
     process::{self, ExitCode},
+    thread,
     time::Duration,
 };
 
 use tairlock::{Client, Error, distributed_lock, run_once};
-use tairlock_tests::{HANG_TIMEOUT, LONG_TIMEOUT};
 use tokio::{
     runtime::Builder,
     sync::{Notify, oneshot},
 };
 
 const TTL: Duration = Duration::from_secs(3_600);
+/// No test waits this long, so only its own limit can end the wait of an exit in an outage.
+const LONG_TIMEOUT: Duration = Duration::from_secs(300);
 
 static HOLDS: Notify = Notify::const_new();
 
@@ -64,14 +68,23 @@ async fn main(url: &str, kind: &str, end: &str, spawn: fn(Task)) -> Result<(), E
     let builder = if url.contains(',') { builder.quorum(url.split(',')) } else { builder.url(url) };
     let job = Job { client: builder.build().await?, kind: kind.to_owned(), end: end.to_owned() };
     match end {
-        "cancel" | "exit" => {
+        "cancel" | "exit" | "exit-elsewhere" => {
             tokio::select! {
                 result = job.locked() => result?,
                 () = HOLDS.notified() => {}
             }
-            if end == "exit" {
-                process::exit(0);
+            match end {
+                "exit" => process::exit(0),
+                "exit-elsewhere" => exit_on_another_thread(),
+                _ => {}
             }
+        }
+        "outage" => {
+            let guard = job.client.lock("k").ttl(TTL).acquire().await?;
+            crate::report("holds");
+            pause_writes(url).expect("the server answers");
+            drop(guard);
+            exit_on_another_thread();
         }
         "ended-task" => {
             let (done, is_done) = oneshot::channel();
@@ -89,10 +102,21 @@ async fn main(url: &str, kind: &str, end: &str, spawn: fn(Task)) -> Result<(), E
     Ok(())
 }
 
+/// Exits as a handler of signals does, on a thread that has never used the client.
+fn exit_on_another_thread() {
+    _ = thread::spawn(|| process::exit(0)).join();
+}
+
+fn pause_writes(url: &str) -> std::io::Result<()> {
+    let mut server = TcpStream::connect(url.split('/').nth(2).expect("a host and a port"))?;
+    server.write_all(b"CLIENT PAUSE 3600000 WRITE\r\n")?;
+    server.read_exact(&mut [0; b"+OK\r\n".len()])
+}
+
 impl Job {
     async fn locked(self) -> Result<(), Error> {
         let client = &self.client;
-        let lock = client.lock("k").ttl(TTL).wait(HANG_TIMEOUT);
+        let lock = client.lock("k").ttl(TTL).wait(TTL);
         let _guard: Box<dyn Any + Send> = match &*self.kind {
             "plain" => Box::new(lock.acquire().await?),
             "min-hold" => Box::new(lock.min_hold(TTL / 2).acquire().await?),

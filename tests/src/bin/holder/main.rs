@@ -5,7 +5,7 @@
 
 mod asynchronous;
 mod blocking;
-#[allow(unexpected_cfgs, reason = "the benchmark builds this program without the other runtimes")]
+#[allow(unexpected_cfgs, reason = "two packages build this program without the other runtimes")]
 mod exit;
 
 use std::{
