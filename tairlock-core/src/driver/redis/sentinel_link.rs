@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use redis::{Connection, ConnectionLike as _, RedisResult};
+use redis::{Client, Connection, ConnectionLike as _, RedisError, RedisResult};
 
 use super::{
-    convert::{handshake_error, pipeline, reply},
+    convert::{address, handshake_error, pipeline, reply},
     login::Login,
     sentinel_host::SentinelHost,
 };
@@ -37,9 +37,9 @@ impl SentinelLink {
             self.connection = Some(connection);
             return Ok(replies);
         }
-        let mut connection = self.open()?;
-        let replies = send(&mut connection, batch)
-            .map_err(|error| handshake_error(&error, &self.sentinel.client))?;
+        let (mut connection, sentinel) = self.open()?;
+        let replies =
+            send(&mut connection, batch).map_err(|error| self.error(&error, &sentinel))?;
         self.connection = Some(connection);
         Ok(replies)
     }
@@ -48,19 +48,30 @@ impl SentinelLink {
         self.connection = None;
     }
 
-    fn open(&self) -> Result<Connection, BackendError> {
+    /// Opens a connection for the caller. It also returns the client whose login was accepted.
+    pub(super) fn open(&self) -> Result<(Connection, Client), BackendError> {
         loop {
             let (sentinel, issued) = self.login.client_blocking(&self.sentinel.client)?;
             match self.sentinel.connect(&sentinel, self.timeout) {
                 Ok(connection) => {
                     self.login.on_accepted();
-                    return Ok(connection);
+                    return Ok((connection, sentinel));
                 }
                 Err(error) => {
-                    self.login.on_failed(handshake_error(&error, &sentinel), issued.as_ref())?;
+                    self.login.on_failed(self.error(&error, &sentinel), issued.as_ref())?
                 }
             }
         }
+    }
+
+    /// Explains the `error` of a new connection to `sentinel`.
+    pub(super) fn error(&self, error: &RedisError, sentinel: &Client) -> BackendError {
+        if error.is_timeout() {
+            let address = address(sentinel.get_connection_info());
+            let text = format!("{address}: the sentinel did not reply within {:?}", self.timeout);
+            return BackendError::new(BackendErrorKind::Unreachable, text);
+        }
+        self.login.explain(handshake_error(error, sentinel))
     }
 }
 

@@ -10,13 +10,13 @@ use std::{
 };
 
 use event_listener::{Event, EventListener, Listener};
-use redis::{Client, Connection, ConnectionAddr, PubSub, RedisError, RedisResult};
+use redis::{Client, Connection, ConnectionAddr, PubSub, RedisResult};
 
 use super::{
-    convert::{address, handshake_error},
-    login::{Access, Login},
+    convert::address,
+    login::Access,
     sentinel_host::SentinelHost,
-    sentinel_link::send,
+    sentinel_link::{SentinelLink, send},
     sentinel_poll::SentinelPoll,
     tls::choose_cryptography,
 };
@@ -91,8 +91,9 @@ impl SentinelWatch {
                 choose_cryptography();
             }
             let (of_thread, login) = (Arc::clone(&shared), access.sentinel_login(io));
+            let link = SentinelLink::new(shared.hosts[index].clone(), login, timeout);
             let thread = std::thread::Builder::new().name("tairlock-sentinel".into());
-            if thread.spawn(move || of_thread.watch(index, &sentinel, &login)).is_err() {
+            if thread.spawn(move || of_thread.watch(index, &link)).is_err() {
                 let text = "cannot ask a sentinel: the operating system provides no thread; raise its limit";
                 let error = BackendError::new(BackendErrorKind::Config, text);
                 shared.report(index, Err(error), io.now());
@@ -193,29 +194,21 @@ impl Shared {
         self.is_dropped.load(Ordering::Relaxed)
     }
 
-    fn watch(&self, index: usize, sentinel: &Client, login: &Login) {
-        let address = address(sentinel.get_connection_info());
+    fn watch(&self, index: usize, link: &SentinelLink) {
+        let address = address(self.hosts[index].client.get_connection_info());
         while !self.is_dropped() {
-            let (began, mut used) = (self.io.now(), None);
-            let watched = login.client_blocking(sentinel).and_then(|(sentinel, issued)| {
-                used = issued;
-                let failed = |error| login.explain(self.error(&error, &sentinel));
-                let mut questions =
-                    self.hosts[index].connect(&sentinel, self.timeout).map_err(failed)?;
-                login.on_accepted();
+            let began = self.io.now();
+            let watched = link.open().and_then(|(mut questions, sentinel)| {
                 match self.ask(index, &mut questions, &address) {
+                    // A connection that breaks later is no failure of the sentinel, unless the next one cannot be opened.
+                    Ok(()) => _ = self.follow(index, questions, &sentinel, &address),
                     // It is reported already.
-                    Err(error) if error.kind() == redis::ErrorKind::AuthenticationFailed => {
-                        return Ok(());
-                    }
-                    asked => asked.map_err(failed)?,
+                    Err(error) if error.kind() == redis::ErrorKind::AuthenticationFailed => {}
+                    Err(error) => return Err(link.error(&error, &sentinel)),
                 }
-                // A connection that breaks later is no failure of the sentinel, unless the next one cannot be opened.
-                _ = self.follow(index, questions, &sentinel, &address);
                 Ok(())
             });
             if let Err(error) = watched {
-                let Err(error) = login.on_failed(error, used.as_ref()) else { continue };
                 self.report(index, Err(error), began);
             }
             self.needed.listen().wait_timeout((began + SENTINEL_INTERVAL).since(self.io.now()));
@@ -280,15 +273,6 @@ impl Shared {
             Err(error) if !error.is_timeout() => Err(error),
             _ => Ok(()),
         }
-    }
-
-    fn error(&self, error: &RedisError, sentinel: &Client) -> BackendError {
-        if error.is_timeout() {
-            let address = address(sentinel.get_connection_info());
-            let text = format!("{address}: the sentinel did not reply within {:?}", self.timeout);
-            return BackendError::new(BackendErrorKind::Unreachable, text);
-        }
-        handshake_error(error, sentinel)
     }
 }
 
