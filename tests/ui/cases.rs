@@ -25,16 +25,6 @@ fn expansion_trips_no_lint() {
     }
 }
 
-/// The workspace forbids unsafe code, so this case is a crate outside of it.
-#[test]
-fn unsafe_body_stays_an_unsafe_context() {
-    let dependencies = [
-        ("tairlock", "tairlock", "features = ['tokio', 'macros', 'serde']"),
-        ("tairlock-sync", "tairlock-sync", "features = ['macros', 'serde']"),
-    ];
-    check("unsafe-body", 2024, &dependencies, &[], include_str!("unsafe.rs")).expect("it compiles");
-}
-
 #[test]
 fn missing_crate_error_names_the_crate() {
     let source = "

@@ -218,12 +218,6 @@ mod opt_result {
     async fn f(id: u8) -> R<u8> { Ok(1) }
 }
 
-mod boxdyn_nosend {
-    use super::*;
-    #[optimistic_retry]
-    async fn f(id: u8) -> Result<u8, Box<dyn std::error::Error>> { Ok(1) }
-}
-
 mod ttl_expr_bad {
     use super::*;
     #[distributed_lock(key = "a", ttl = 5 * 60)]

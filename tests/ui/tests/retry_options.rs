@@ -63,3 +63,13 @@ async fn retry_takes_every_option() {
     alone(&service.client).await.unwrap();
     assert!(matches!(alone(&service.client).await, Err(Error::Exhausted { attempts: 3, .. })));
 }
+
+#[optimistic_retry]
+async fn with_boxed_error(id: u8) -> Result<u8, Box<dyn std::error::Error>> {
+    Ok(id)
+}
+
+#[tokio::test]
+async fn retry_takes_an_error_that_is_not_send() {
+    assert_eq!(with_boxed_error(1).await.unwrap(), 1);
+}
