@@ -34,7 +34,7 @@ jobs:
         with:
           path: ~/.cache/tairlock
           key: servers-${{ hashFiles('tests/install', 'tests/tairstring/**') }}
-      - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt
+      - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt --target x86_64-unknown-linux-musl
       - uses: Swatinem/rust-cache@v2
       - run: .ci/run
         timeout-minutes: ${{ env.TAIRLOCK_FULL && 350 || 60 }}
@@ -45,14 +45,15 @@ jobs:
       matrix:
         os: [macos-latest, windows-latest]
     runs-on: ${{ matrix.os }}
-    timeout-minutes: 30
+    timeout-minutes: 45
     env:
       RUSTUP_TOOLCHAIN: "1.95"
     steps:
       - uses: actions/checkout@v4
-      - run: rustup toolchain install 1.95 --profile minimal
+      - run: rustup toolchain install 1.95 --profile minimal --component rustfmt
       - uses: Swatinem/rust-cache@v2
-      - run: cargo check --locked -p tairlock -p tairlock-sync -p tairlock-cli
+      - run: cargo test --locked --no-fail-fast
+      - run: cargo check --locked -p tairlock-cli
 
   advisories:
     runs-on: ubuntu-latest

@@ -77,6 +77,17 @@ static SUITES: &[Suite] = &[
         ..all(Level::Memory, "real_clients")
     },
     Suite {
+        prefixes: &["programs::"],
+        folders: &["scope/", "once/", "driver/once/", "driver/value/"],
+        ..all(Level::Memory, "real_clients")
+    },
+    Suite {
+        prefixes: &["overload::"],
+        folders: &["proto/limiter/"],
+        is_exhaustive: true,
+        ..all(Level::Memory, "real_clients")
+    },
+    Suite {
         environment: &[("TAIRLOCK_SEED", "1"), ("TAIRLOCK_SEQUENCES", "100")],
         folders: &["dialect/", "memory/"],
         ..all(Level::Servers, "differential")
@@ -92,10 +103,7 @@ static SUITES: &[Suite] = &[
         is_exhaustive: true,
         ..all(Level::Servers, "servers")
     },
-    all(Level::Servers, "updates"),
     Suite { folders: &["telemetry/"], is_exhaustive: true, ..all(Level::Servers, "observability") },
-    all(Level::Servers, "confirmation"),
-    all(Level::Servers, "not_acquired"),
     all(Level::Servers, "deployments"),
     Suite {
         prefixes: &["idempotency_record::"],

@@ -130,6 +130,7 @@ mod tests {
     fn invalid_seed_combination_is_rejected() {
         for (urls, why) in [
             (vec![], "without any address"),
+            #[cfg(unix)]
             (vec!["redis://a", "unix:///x"], "unix socket"),
             (vec!["redis://a/3"], "database 0"),
             (vec!["http://a"], "scheme"),
