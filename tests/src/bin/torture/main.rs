@@ -6,10 +6,9 @@
 mod bank;
 mod check;
 mod clock;
-mod failovers;
 mod history;
-mod ledger;
 mod nemesis;
+mod payments;
 mod plan;
 mod processes;
 mod report;
@@ -79,11 +78,11 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     if let Some(settings) = &arguments.service {
-        ledger::serve(serde_json::from_str(settings).expect("settings"));
+        payments::serve(serde_json::from_str(settings).expect("settings"));
         return ExitCode::SUCCESS;
     }
     if let Some(payments) = arguments.payments {
-        let is_clean = ledger::run(
+        let is_clean = payments::outages::run(
             payments,
             seed(&arguments),
             &arguments.only,
@@ -92,7 +91,7 @@ fn main() -> ExitCode {
         return if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     if let Some(rounds) = arguments.failovers {
-        let is_clean = failovers::run(rounds, seed(&arguments), &arguments.only);
+        let is_clean = payments::failovers::run(rounds, seed(&arguments), &arguments.only);
         return if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     if let Some(transfers) = arguments.transfers {

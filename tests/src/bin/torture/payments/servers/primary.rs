@@ -8,12 +8,12 @@ use tairlock_tests::{
     server::{Builder, Server},
 };
 
-use super::{log::KEY_PREFIX, pause};
+use crate::payments::{log::KEY_PREFIX, pause};
 
 /// How far the replica is behind when the primary dies.
 const LAG: Duration = Duration::from_millis(200);
 
-pub(super) struct Primary {
+pub(crate) struct Primary {
     kind: fn() -> Builder,
     endpoint: TcpLink,
     replica: Server,
@@ -22,7 +22,7 @@ pub(super) struct Primary {
 }
 
 impl Primary {
-    pub(super) fn start(kind: fn() -> Builder) -> Result<Self, Error> {
+    pub(crate) fn start(kind: fn() -> Builder) -> Result<Self, Error> {
         let server = kind().start()?;
         let endpoint = TcpLink::to(server.addr())?.with_backoff();
         let replication = TcpLink::to(server.addr())?;
@@ -30,16 +30,16 @@ impl Primary {
         Ok(Self { kind, endpoint, replica, replication, server })
     }
 
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("redis://{}", self.endpoint.addr())
     }
 
-    pub(super) const fn endpoint(&self) -> &TcpLink {
+    pub(crate) const fn endpoint(&self) -> &TcpLink {
         &self.endpoint
     }
 
     /// Promotes the replica while it lags. Returns the payments whose completion or undo is lost by that.
-    pub(super) fn fail_over(&mut self) -> Result<Vec<u64>, Error> {
+    pub(crate) fn fail_over(&mut self) -> Result<Vec<u64>, Error> {
         self.replication.stall();
         pause(LAG);
         self.endpoint.cut();

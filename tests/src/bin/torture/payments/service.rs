@@ -1,7 +1,6 @@
 //! One instance of the payment service, written as the manual recommends.
 
 use std::{
-    path::PathBuf,
     process,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
@@ -15,8 +14,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::post,
 };
-use serde::{Deserialize, Serialize};
-use tairlock::{Client, Confirm, Error, run_once};
+use tairlock::{Error, run_once};
 use tairlock_axum::{Idempotency, IdempotencyLayer, LockRejection, RequestOutcome};
 use tairlock_tests::HANG_TIMEOUT;
 use tokio::{
@@ -26,29 +24,21 @@ use tokio::{
 };
 
 use super::{
-    books::{book, book_blocking, never_failing},
+    books::Books,
     log::{Entry, KEY_PREFIX, Log, Route},
     pause,
+    settings::{Mishaps, Settings, Times},
 };
 
-pub(super) const TTL: Duration = Duration::from_secs(2);
-/// The time that a message to or from the bank takes.
-const BANK_DELAY: Duration = Duration::from_millis(25);
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Settings {
-    pub(super) url: String,
-    pub(super) log: PathBuf,
-    /// Whether the service removes the records of some payments that it has made.
-    pub(super) is_planted: bool,
-}
-
 struct Service {
-    client: Client,
-    blocking: tairlock_sync::Client,
+    /// Its clients lack `confirm_writes`, so a debit is confirmed only because of its run.
+    books: Books,
+    bare_books: Books,
     log: Log,
     attempts: AtomicU64,
-    is_planted: bool,
+    times: Times,
+    wait: Duration,
+    mishaps: Mishaps,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -64,19 +54,19 @@ enum Failure {
 /// Serves requests until SIGTERM, and then shuts down gracefully.
 #[expect(clippy::print_stdout, reason = "the fleet reads the address")]
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn serve(Settings { url, log, is_planted }: Settings) {
-    let (confirm, patience) = (Confirm::replicas(1), Duration::from_secs(10));
-    let client = Client::builder().url(&url).confirm(confirm).connect_timeout(patience);
-    let blocking =
-        tairlock_sync::Client::builder().url(&url).confirm(confirm).connect_timeout(patience);
+pub(crate) async fn serve(settings: Settings) {
+    let Settings { times, mishaps, .. } = settings;
     let service: &Service = Box::leak(Box::new(Service {
-        client: client.build().await.expect("a client"),
-        blocking: blocking.build().expect("a client"),
-        log: Log::open(&log),
+        books: Books::open(&settings, false),
+        bare_books: Books::open(&settings, true),
+        log: Log::open(&settings.log),
         attempts: AtomicU64::new(0),
-        is_planted,
+        times,
+        wait: times.wait.unwrap_or(Duration::from_secs(3)),
+        mishaps,
     }));
-    let layer = IdempotencyLayer::new(Idempotency::new(service.client.clone()).ttl(TTL));
+    let requests = Idempotency::new(service.books.client.clone()).ttl(times.ttl);
+    let layer = IdempotencyLayer::new(times.wait.into_iter().fold(requests, Idempotency::wait));
     let app = Router::new()
         .route("/once/{payment}", post(by_attribute))
         .route("/layer/{payment}", post(under_layer).layer(layer))
@@ -91,8 +81,8 @@ pub(crate) async fn serve(Settings { url, log, is_planted }: Settings) {
     // The clients shut down while requests are still in progress. The audit judges what they leave behind.
     let shutdown = async {
         stops_clients.recv().await;
-        let blocking = spawn_blocking(|| service.blocking.shutdown(HANG_TIMEOUT / 2));
-        service.client.shutdown(HANG_TIMEOUT / 2).await;
+        let blocking = spawn_blocking(|| service.books.blocking.shutdown(HANG_TIMEOUT / 2));
+        service.books.client.shutdown(HANG_TIMEOUT / 2).await;
         blocking.await.expect("no panic");
     };
     tokio::join!(server.into_future(), shutdown).0.expect("the server ends");
@@ -124,10 +114,15 @@ async fn by_attribute(
         Route::Blocking => {
             spawn_blocking(move || service.pay_blocking(payment)).await.expect("no panic")
         }
+        Route::BareUpdate => Ok(service.bare_books.debit(payment).await.map(|()| String::new())?),
+        Route::BlockingBareUpdate => {
+            let debit = spawn_blocking(move || service.bare_books.debit_blocking(payment));
+            Ok(debit.await.expect("no panic").map(|()| String::new())?)
+        }
         Route::Layer => unreachable!("the layer has its own path"),
     }?;
-    if service.is_planted && payment % 100 == 1 {
-        service.client.once::<String>(key(payment)).forget().await?;
+    if service.mishaps == Mishaps::ForgottenRecords && payment % 100 == 1 {
+        service.books.client.once::<String>(key(payment)).forget().await?;
     }
     Ok(receipt)
 }
@@ -137,21 +132,25 @@ fn key(payment: u64) -> String {
 }
 
 impl Service {
-    #[run_once(key = key(payment), ttl = TTL, using = self.client)]
+    #[run_once(key = key(payment), ttl = self.times.ttl, wait = self.wait, using = self.books.client)]
     async fn pay(&self, payment: u64) -> Result<String, Failure> {
         self.call_bank(payment).await
     }
 
-    #[run_once(key = key(payment), ttl = TTL, on_cancel = finish, using = self.client)]
+    #[run_once(key = key(payment), ttl = self.times.ttl, wait = self.wait, on_cancel = finish, using = self.books.client)]
     async fn pay_to_the_end(&'static self, payment: u64) -> Result<String, Failure> {
         self.call_bank(payment).await
     }
 
-    #[run_once(key = key(payment), ttl = TTL, using = self.blocking)]
+    #[run_once(key = key(payment), ttl = self.times.ttl, wait = self.wait, using = self.books.blocking)]
     fn pay_blocking(&self, payment: u64) -> Result<String, Failure> {
-        pause(BANK_DELAY);
+        pause(self.times.bank_delay);
         let attempt = self.authorise()?;
-        book_blocking(&self.blocking, payment, attempt).map_err(|_| self.failed_midway(payment))?;
+        if self.mishaps == Mishaps::FailingBodies {
+            self.books.book_blocking(payment, attempt).map_err(|_| self.failed_midway(payment))?;
+        } else {
+            self.books.debit_blocking(payment)?;
+        }
         let receipt = self.charge(payment, attempt);
         pause(self.reply_delay(payment));
         Ok(receipt)
@@ -161,13 +160,13 @@ impl Service {
     async fn call_bank(&self, payment: u64) -> Result<String, Failure> {
         let mut call = BankCall { log: &self.log, unfinished: Some(payment) };
         let charged = async {
-            tokio::time::sleep(BANK_DELAY).await;
+            tokio::time::sleep(self.times.bank_delay).await;
             let attempt = self.authorise()?;
-            // Under the layer, the handler itself says what an error means.
-            if Route::of(payment) != Route::Layer {
-                book(&self.client, payment, attempt)
-                    .await
-                    .map_err(|_| self.failed_midway(payment))?;
+            if self.mishaps != Mishaps::FailingBodies {
+                self.books.debit(payment).await?;
+            } else if Route::of(payment) != Route::Layer {
+                // Under the layer, the handler itself would have to say what this error means.
+                self.books.book(payment, attempt).await.map_err(|_| self.failed_midway(payment))?;
             }
             let receipt = self.charge(payment, attempt);
             tokio::time::sleep(self.reply_delay(payment)).await;
@@ -185,19 +184,19 @@ impl Service {
 
     /// Returns the time until the bank replies, which leaves the customer time to disconnect if that is due.
     fn reply_delay(&self, payment: u64) -> Duration {
-        let Some(cue) = self.log.cue_to_disconnect(payment) else { return BANK_DELAY };
+        if self.mishaps == Mishaps::None {
+            return Duration::ZERO;
+        }
+        let Some(cue) = self.log.cue_to_disconnect(payment) else { return self.times.bank_delay };
         std::fs::write(cue, "").expect("a file");
-        BANK_DELAY * 20
+        self.times.bank_delay * 20
     }
 
     /// Returns the number of this attempt. The bank declines every tenth one, so that records are undone too.
     fn authorise(&self) -> Result<u64, Failure> {
         let attempt = self.attempts.fetch_add(1, Relaxed);
-        if self.is_planted {
-            // An attempt that fails midway would block the key before the second charge.
-            return Ok(never_failing(attempt));
-        }
-        if attempt % 10 == 9 { Err(Failure::Declined) } else { Ok(attempt) }
+        let declines = self.mishaps == Mishaps::FailingBodies && attempt % 10 == 9;
+        if declines { Err(Failure::Declined) } else { Ok(attempt) }
     }
 
     fn charge(&self, payment: u64, attempt: u64) -> String {

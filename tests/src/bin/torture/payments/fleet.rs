@@ -7,9 +7,7 @@ use std::{
 
 use tairlock_tests::program::Program;
 
-use super::service::Settings;
-
-const INSTANCES: usize = 3;
+use super::settings::Settings;
 
 /// The instances that get new requests, as a load balancer lists them.
 pub(super) type Addresses = Arc<Mutex<Vec<SocketAddr>>>;
@@ -21,9 +19,9 @@ pub(super) struct Fleet {
 }
 
 impl Fleet {
-    pub(super) fn start(settings: Settings) -> Self {
+    pub(super) fn start(settings: Settings, instances: usize) -> Self {
         let mut fleet = Self { settings, instances: Vec::new(), addresses: Addresses::default() };
-        (0..INSTANCES).for_each(|_| fleet.add());
+        (0..instances).for_each(|_| fleet.add());
         fleet
     }
 
@@ -41,7 +39,7 @@ impl Fleet {
     }
 
     pub(super) fn restart_all(&mut self) {
-        (0..INSTANCES).for_each(|_| self.restart(|| ()));
+        (0..self.instances.len()).for_each(|_| self.restart(|| ()));
     }
 
     /// Kills and replaces the oldest instance. Returns its process ID.

@@ -52,20 +52,20 @@ impl<'a> Customers<'a> {
         self.for_each(seed, |payment, random| {
             let disconnects = random.chance(400);
             if let Some(cue) = self.log.cue_to_disconnect(payment) {
-                let (_connection, sent) = (self.send(payment, random), Instant::now());
+                let (_connection, sent) = (send(&self.addresses, payment, random), Instant::now());
                 // In an outage the request never reaches the bank.
                 while !cue.exists() && sent.elapsed() < Duration::from_secs(3) {
                     pause(Duration::from_millis(20));
                 }
             } else if disconnects {
                 // The customer disconnects at any step of the request, however fast the machine is.
-                let _connection = self.send(payment, random);
+                let _connection = send(&self.addresses, payment, random);
                 pause(
                     Duration::from_millis(random.below(latency_ms.load(Relaxed) as usize) as u64),
                 );
             }
             // The customer clicks twice.
-            let _duplicate = random.chance(150).then(|| self.send(payment, random));
+            let _duplicate = random.chance(150).then(|| send(&self.addresses, payment, random));
             let began = Instant::now();
             self.settle(payment, random);
             if !disconnects {
@@ -74,12 +74,14 @@ impl<'a> Customers<'a> {
         });
     }
 
-    /// Repeats every payment, and logs its final state.
-    pub(super) fn ask_again(&self, seed: u64) {
-        self.admit(self.count);
-        self.for_each(seed, |payment, random| {
-            if let Some(is_known) = self.settle(payment, random) {
-                self.log.append(&Entry::Final { payment, is_known });
+    /// Repeats the `payments`, and logs their final states.
+    pub(super) fn ask_again(payments: &[u64], addresses: Addresses, log: &'a Log) {
+        let customers = Self::new(payments.len() as u64, addresses, log);
+        customers.admit(customers.count);
+        customers.for_each(0, |nth, random| {
+            let payment = payments[nth as usize];
+            if let Some(is_known) = customers.settle(payment, random) {
+                log.append(&Entry::Final { payment, is_known });
             }
         });
     }
@@ -106,8 +108,8 @@ impl<'a> Customers<'a> {
         let (began, mut backoff) = (Instant::now(), Duration::from_millis(10));
         loop {
             let mut response = String::new();
-            let read =
-                self.send(payment, random).and_then(|mut it| it.read_to_string(&mut response));
+            let read = send(&self.addresses, payment, random)
+                .and_then(|mut it| it.read_to_string(&mut response));
             let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body);
             match read.ok().and_then(|_| response.split(' ').nth(1)) {
                 Some("200") => {
@@ -125,19 +127,23 @@ impl<'a> Customers<'a> {
             backoff = (backoff * 2).min(Duration::from_millis(400));
         }
     }
+}
 
-    fn send(&self, payment: u64, random: &mut Random) -> io::Result<TcpStream> {
-        // Under the lock, so that no request goes to a port that its instance has given up.
-        let addresses = self.addresses.lock().expect("no panic");
-        let mut stream = TcpStream::connect(addresses[random.below(addresses.len())])?;
-        drop(addresses);
-        stream.set_read_timeout(Some(HANG_TIMEOUT))?;
-        let path = if Route::of(payment) == Route::Layer { "layer" } else { "once" };
-        let request = format!(
-            "POST /{path}/{payment} HTTP/1.1\r\nhost: shop.test\r\nconnection: close\r\n\
+pub(super) fn send(
+    addresses: &Addresses,
+    payment: u64,
+    random: &mut Random,
+) -> io::Result<TcpStream> {
+    // Under the lock, so that no request goes to a port that its instance has given up.
+    let addresses = addresses.lock().expect("no panic");
+    let mut stream = TcpStream::connect(addresses[random.below(addresses.len())])?;
+    drop(addresses);
+    stream.set_read_timeout(Some(HANG_TIMEOUT))?;
+    let path = if Route::of(payment) == Route::Layer { "layer" } else { "once" };
+    let request = format!(
+        "POST /{path}/{payment} HTTP/1.1\r\nhost: shop.test\r\nconnection: close\r\n\
              idempotency-key: {KEY_PREFIX}{payment}\r\ncontent-length: 0\r\n\r\n"
-        );
-        stream.write_all(request.as_bytes())?;
-        Ok(stream)
-    }
+    );
+    stream.write_all(request.as_bytes())?;
+    Ok(stream)
 }

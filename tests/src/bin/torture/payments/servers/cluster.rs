@@ -3,7 +3,7 @@
 use redis::cmd;
 use tairlock_tests::deployment::{Cluster, TcpLink};
 
-use super::servers::{
+use super::{
     Fault, Outcome, SPLIT, Servers, TAG, aged, await_info, await_that, fill, pause, reload, send,
 };
 use crate::plan::Kind;
@@ -11,7 +11,7 @@ use crate::plan::Kind;
 /// The place of the sender's ID in a message on the cluster bus.
 const SENDER_OFFSET: usize = 40;
 
-pub(super) struct InCluster {
+pub(crate) struct InCluster {
     cluster: Cluster,
     /// The way to the bus of each node, if the fault is a partition.
     buses: Vec<TcpLink>,
@@ -20,7 +20,7 @@ pub(super) struct InCluster {
 }
 
 impl InCluster {
-    pub(super) fn start(kind: Kind, fault: Fault) -> Outcome<Box<dyn Servers>> {
+    pub(crate) fn start(kind: Kind, fault: Fault) -> Outcome<Box<dyn Servers>> {
         let mut cluster = Cluster::start(|| match kind.0 {
             "redis 6.2" => aged(kind),
             _ => aged(kind)

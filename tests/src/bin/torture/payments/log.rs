@@ -24,6 +24,13 @@ pub(super) enum Entry {
         process: u32,
         receipt: String,
     },
+    DebitBegun {
+        payment: u64,
+    },
+    DebitEnded {
+        payment: u64,
+        result: DebitResult,
+    },
     /// The shop's books have a debit, after all faults.
     Debited {
         payment: u64,
@@ -61,6 +68,14 @@ pub(super) enum Entry {
     Fault(String),
 }
 
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum DebitResult {
+    Committed,
+    MaybeCommitted,
+    /// The error says that nothing was written.
+    Refused,
+}
+
 /// The way in which a payment is taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Route {
@@ -70,11 +85,27 @@ pub(super) enum Route {
     Finishing,
     Blocking,
     Layer,
+    /// A debit outside of any run, with `confirm_writes`. It charges nothing, and must not be repeated.
+    BareUpdate,
+    BlockingBareUpdate,
 }
 
 impl Route {
+    const FIRST_BARE: u64 = 1_000_000;
+    /// The first payment of each route. Every [`Self::STEP`]th one after it takes the same route.
+    pub(super) const FIRSTS: [u64; 6] = [0, 1, 2, 3, Self::FIRST_BARE, Self::FIRST_BARE + 1];
+    pub(super) const STEP: usize = 4;
+
     pub(super) const fn of(payment: u64) -> Self {
-        [Self::Cancellable, Self::Finishing, Self::Blocking, Self::Layer][(payment % 4) as usize]
+        if payment >= Self::FIRST_BARE {
+            return [Self::BareUpdate, Self::BlockingBareUpdate][payment as usize % 2];
+        }
+        [Self::Cancellable, Self::Finishing, Self::Blocking, Self::Layer]
+            [payment as usize % Self::STEP]
+    }
+
+    pub(super) const fn runs_once(self) -> bool {
+        !matches!(self, Self::BareUpdate | Self::BlockingBareUpdate)
     }
 }
 

@@ -6,13 +6,13 @@ use tairlock_tests::{
     server::Server,
 };
 
-use super::servers::{Fault, Outcome, SPLIT, Servers, aged, await_that, fill, pause, reload, send};
+use super::{Fault, Outcome, SPLIT, Servers, aged, await_that, fill, pause, reload, send};
 use crate::plan::Kind;
 
 /// The user of everybody on the old primary's side. A partition locks out the default user, which all others are.
 const NEAR: &str = "near";
 
-pub(super) struct UnderSentinels {
+pub(crate) struct UnderSentinels {
     /// The clients' ways to the sentinels.
     links: Vec<TcpLink>,
     deployment: Sentinels,
@@ -22,7 +22,7 @@ pub(super) struct UnderSentinels {
 }
 
 impl UnderSentinels {
-    pub(super) fn start(kind: Kind, fault: Fault) -> Outcome<Box<dyn Servers>> {
+    pub(crate) fn start(kind: Kind, fault: Fault) -> Outcome<Box<dyn Servers>> {
         let mut deployment = Sentinels::in_production(|| aged(kind), 2)?;
         // The others go on counting a replaced sentinel, so two would be too few to elect a leader.
         if fault != Fault::SilentMachine {

@@ -1,8 +1,12 @@
 //! [`Servers`]: what the deployments have in common. Their servers have data that loads slowly.
 
+pub(super) mod cluster;
+pub(super) mod endpoint;
+pub(super) mod primary;
+pub(super) mod sentinels;
+
 use std::{
     error::Error,
-    thread,
     time::{Duration, Instant},
 };
 
@@ -12,6 +16,7 @@ use tairlock_tests::{
     server::{Builder, Server},
 };
 
+use super::pause;
 use crate::plan::Kind;
 
 pub(super) type Outcome<T = ()> = Result<T, Box<dyn Error>>;
@@ -29,7 +34,7 @@ const KEY_LOAD_DELAY: Duration = Duration::from_millis(10);
 const PATIENCE: Duration = Duration::from_secs(100);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fault {
+pub(crate) enum Fault {
     Planned,
     Crash,
     /// The primary falls silent, as when its machine loses power. So does a sentinel beside it.
@@ -45,7 +50,7 @@ pub(super) enum Fault {
 }
 
 /// A deployment that was started for one fault.
-pub(super) trait Servers {
+pub(crate) trait Servers {
     fn url(&self) -> String;
 
     /// Returns when the fault is over, or another server is the primary. A server that has failed
@@ -105,9 +110,4 @@ pub(super) fn send(connection: &mut Connection, line: &str) -> RedisResult<()> {
     let mut command = redis::Cmd::new();
     line.split(' ').for_each(|word| _ = command.arg(word));
     command.exec(connection)
-}
-
-#[expect(clippy::disallowed_methods, reason = "faults and the pauses of customers last for a time")]
-pub(super) fn pause(time: Duration) {
-    thread::sleep(time);
 }

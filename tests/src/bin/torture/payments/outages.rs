@@ -1,14 +1,4 @@
 //! `--payments`: HTTP services take payments from customers who retry, while deployments, networks and servers fail.
-//!
-//! The bank is an append-only log outside of the server, so no failover can hide a charge from the audit.
-
-mod audit;
-mod books;
-mod customers;
-mod fleet;
-mod log;
-mod primary;
-mod service;
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
@@ -20,13 +10,14 @@ use std::{
 use tairlock_offline::random::Random;
 use tairlock_tests::{deployment::Error, server::Builder};
 
-pub(crate) use self::service::serve;
-use self::{
+use super::{
+    audit::Audit,
     customers::Customers,
     fleet::Fleet,
     log::{Entry, Log},
-    primary::Primary,
-    service::{Settings, TTL},
+    pause,
+    servers::{Outcome, primary::Primary},
+    settings::{Mishaps, Settings, Times},
 };
 use crate::{
     plan::{SERVERS, shuffled},
@@ -35,6 +26,14 @@ use crate::{
 
 /// The most payments of one round. Each round has new servers, and every fault.
 const ROUND: u64 = 2_000;
+
+const TTL: Duration = Duration::from_secs(2);
+const TIMES: Times = Times {
+    ttl: TTL,
+    wait: None,
+    connect: Some(Duration::from_secs(10)),
+    bank_delay: Duration::from_millis(25),
+};
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -74,9 +73,10 @@ pub(crate) fn run(payments: u64, seed: u64, only: &str, is_planted: bool) -> boo
         let folder = history_folder().expect("a folder");
         let (path, count) =
             (folder.path().join("ledger.jsonl"), ROUND.min(payments - round * ROUND));
-        play(count, *server, &path, is_planted, &mut random).expect("the servers recover");
-        let (totals, violations) = audit::audit(count, Log::read(&path));
-        println!("{:6.1} {name}: {totals:?}", began.elapsed().as_secs_f64());
+        let audit =
+            play(count, *server, &path, is_planted, &mut random).expect("the servers recover");
+        println!("{:6.1} {name}: {audit}", began.elapsed().as_secs_f64());
+        let violations = audit.violations();
         if !violations.is_empty() {
             println!("{}", violations.join("\n"));
             if !is_planted {
@@ -95,9 +95,17 @@ fn play(
     path: &Path,
     is_planted: bool,
     random: &mut Random,
-) -> Result<(), Error> {
+) -> Outcome<Audit> {
     let (log, mut primary) = (Log::open(path), Primary::start(server)?);
-    let mut fleet = Fleet::start(Settings { url: primary.url(), log: path.into(), is_planted });
+    let settings = Settings {
+        url: primary.url(),
+        prefix: String::new(),
+        form: "1".into(),
+        log: path.into(),
+        times: TIMES,
+        mishaps: if is_planted { Mishaps::ForgottenRecords } else { Mishaps::FailingBodies },
+    };
+    let mut fleet = Fleet::start(settings.clone(), 3);
     let customers = Customers::new(count, fleet.addresses(), &log);
     let (faults, seed) = (shuffled(FAULTS, random), random.next());
     let mut make_trouble = || {
@@ -127,11 +135,7 @@ fn play(
     })?;
     // After a graceful shutdown, no result is waiting to be stored.
     fleet.restart_all();
-    Customers::new(count, fleet.addresses(), &log).ask_again(random.next());
-    for payment in books::debits(&primary.url()).expect("the server answers") {
-        log.append(&Entry::Debited { payment });
-    }
-    Ok(())
+    Audit::after_repeating(&Vec::from_iter(0..count), &fleet, &settings)
 }
 
 fn inject(fault: Fault, primary: &mut Primary, fleet: &mut Fleet, log: &Log) -> Result<(), Error> {
@@ -161,9 +165,4 @@ fn inject(fault: Fault, primary: &mut Primary, fleet: &mut Fleet, log: &Log) -> 
         }
     }
     Ok(())
-}
-
-#[expect(clippy::disallowed_methods, reason = "faults, work and backoff last for a time")]
-fn pause(time: Duration) {
-    thread::sleep(time);
 }

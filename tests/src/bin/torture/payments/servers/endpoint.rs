@@ -4,22 +4,22 @@ use std::time::Duration;
 
 use tairlock_tests::{deployment::Replicated, server::Haproxy};
 
-use super::servers::{Fault, Outcome, SPLIT, Servers, aged, fill, pause, reload, send};
+use super::{Fault, Outcome, SPLIT, Servers, aged, fill, pause, reload, send};
 use crate::plan::Kind;
 
 /// The time that the provider takes to notice a failure.
 const DETECTION: Duration = Duration::from_secs(2);
 
 /// It exceeds [`DETECTION`] and [`SPLIT`] together, after which no client reaches the old primary.
-pub(super) const GRACE: Duration = Duration::from_secs(8);
+pub(crate) const GRACE: Duration = Duration::from_secs(8);
 
-pub(super) struct BehindEndpoint {
+pub(crate) struct BehindEndpoint {
     proxy: Haproxy,
     servers: Replicated,
 }
 
 impl BehindEndpoint {
-    pub(super) fn start(kind: Kind, fault: Fault) -> Outcome<Box<dyn Servers>> {
+    pub(crate) fn start(kind: Kind, fault: Fault) -> Outcome<Box<dyn Servers>> {
         let mut servers = Replicated::start(|| aged(kind), 1)?;
         // Providers keep the default, so a silent replica stays connected beyond the grace period.
         send(&mut servers.primary().cli(), "CONFIG SET repl-timeout 60")?;

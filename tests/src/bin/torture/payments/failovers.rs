@@ -1,0 +1,181 @@
+//! `--failovers`: services with several forms of `confirm` go through the same fault of a deployment.
+
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    thread,
+    time::{Duration, Instant},
+};
+
+use tairlock_offline::random::Random;
+
+use super::{
+    audit::Audit,
+    fleet::Fleet,
+    log::{DebitResult, Entry, Log, Route},
+    servers::{
+        Fault, Outcome, Servers, TAG, cluster::InCluster, endpoint::BehindEndpoint,
+        sentinels::UnderSentinels,
+    },
+    settings::{Mishaps, Settings, Times},
+    traffic::Traffic,
+};
+use crate::{
+    plan::{Kind, SERVERS, shuffled},
+    round::history_folder,
+};
+
+/// With the recommended TTL, a running payment outlasts a failover. Most faults begin in the bank's delay.
+const TIMES: Times = Times {
+    ttl: Duration::from_secs(30),
+    wait: Some(Duration::from_secs(15)),
+    connect: None,
+    bank_delay: Duration::from_millis(250),
+};
+
+struct Deployment {
+    name: &'static str,
+    start: fn(Kind, Fault) -> Outcome<Box<dyn Servers>>,
+    /// The last form must lose nothing. The others are controls: they show how soon any client can
+    /// go on, and that the faults can double a payment.
+    forms: &'static [&'static str],
+    /// The faults that it has besides [`FAULTS`].
+    more_faults: &'static [(&'static str, Fault)],
+}
+
+const DEPLOYMENTS: [Deployment; 3] = [
+    Deployment {
+        name: "sentinels",
+        start: UnderSentinels::start,
+        forms: &["none", "1", "connected-of:2"],
+        more_faults: &[(
+            "partition, clients with the old primary",
+            Fault::Partition { clients_reach_both: false },
+        )],
+    },
+    Deployment {
+        name: "cluster",
+        start: InCluster::start,
+        forms: &["none", "degrading:1"],
+        more_faults: &[],
+    },
+    Deployment {
+        name: "endpoint",
+        start: BehindEndpoint::start,
+        forms: &["none", "degrading:1:1s", "degrading:1:8s"],
+        more_faults: &[],
+    },
+];
+
+const FAULTS: [(&str, Fault); 7] = [
+    ("planned failover", Fault::Planned),
+    ("crash", Fault::Crash),
+    ("silent machine", Fault::SilentMachine),
+    ("partition, clients on both sides", Fault::Partition { clients_reach_both: true }),
+    ("killed replica", Fault::KilledReplica),
+    ("silent replica", Fault::SilentReplica),
+    ("loading replica", Fault::LoadingReplica),
+];
+
+/// The time for which payments go on before a fault, and after it.
+const CALM: Duration = Duration::from_secs(2);
+
+/// Plays `rounds` rounds of each fault whose name, such as `cluster: crash`, contains `only`.
+/// Returns whether the recommended forms have lost nothing, and have always resumed.
+#[expect(clippy::print_stdout, reason = "the result")]
+pub(crate) fn run(rounds: usize, seed: u64, only: &str) -> bool {
+    let names: Vec<_> = DEPLOYMENTS.iter().flat_map(Deployment::faults).map(|it| it.0).collect();
+    if !names.iter().any(|name| name.contains(only)) {
+        println!("no fault is called {only:?}; choose one of {names:?}");
+        return false;
+    }
+    let (kinds, mut is_clean) = (shuffled(SERVERS, &mut Random::new(seed)), true);
+    for deployment in &DEPLOYMENTS {
+        let faults: Vec<_> = deployment.faults().filter(|it| it.0.contains(only)).collect();
+        let mut totals: Vec<Option<Audit>> = deployment.forms.iter().map(|_| None).collect();
+        for kind in kinds.iter().cycle().take(rounds) {
+            for (name, fault) in &faults {
+                let audits = deployment.play(*kind, *fault).unwrap_or_else(|error| {
+                    println!("{name}; {}; FAILED: {error}", kind.0);
+                    is_clean = false;
+                    Vec::new()
+                });
+                for (at, (audit, service)) in audits.into_iter().enumerate() {
+                    println!("{name}; {}; {}: {audit}; {service}", kind.0, deployment.forms[at]);
+                    totals[at].get_or_insert_default().add(audit);
+                }
+            }
+        }
+        for (form, total) in deployment.forms.iter().zip(&totals) {
+            let Some(total) = total else { continue };
+            let verdict = if total.losses.is_empty() { "lost nothing" } else { "lost writes" };
+            println!("{}: `{form}` {verdict}: {total}", deployment.name);
+        }
+        is_clean &= totals.pop().flatten().is_none_or(|total| total.losses.is_empty());
+    }
+    is_clean
+}
+
+impl Deployment {
+    fn faults(&self) -> impl Iterator<Item = (String, Fault)> {
+        let all = FAULTS.iter().chain(self.more_faults);
+        all.map(|(name, fault)| (format!("{}: {name}", self.name), *fault))
+    }
+
+    /// Returns the audit of each form, and what its customers have noticed.
+    fn play(&self, kind: Kind, fault: Fault) -> Outcome<Vec<(Audit, String)>> {
+        let (mut servers, folder) = ((self.start)(kind, fault)?, history_folder()?);
+        let open = |form: &&str| {
+            let settings = Settings {
+                url: servers.url(),
+                prefix: format!("{TAG}{form}:"),
+                form: (*form).into(),
+                log: folder.path().join(form),
+                times: TIMES,
+                mishaps: Mishaps::None,
+            };
+            (Traffic::default(), Fleet::start(settings.clone(), 1), settings)
+        };
+        let shops: Vec<_> = self.forms.iter().map(open).collect();
+        let await_service = |since| {
+            shops.iter().try_for_each(|(traffic, _, it)| traffic.await_service(&it.form, since))
+        };
+        let is_over = AtomicBool::new(false);
+        let began = thread::scope(|scope| -> Outcome<_> {
+            let _stop = Stop(&is_over);
+            shops.iter().for_each(|(traffic, fleet, _)| traffic.spawn(scope, fleet, &is_over));
+            await_service(Instant::now() + CALM)?;
+            let began = Instant::now();
+            servers.inject(fault)?;
+            await_service(Instant::now() + CALM)?;
+            Ok(began)
+        })?;
+        let results = shops.iter().map(|(traffic, _, settings)| {
+            let (failed, pause) = (traffic.failures(), traffic.longest_pause(began).as_secs_f64());
+            Ok((audit(settings)?, format!("{failed} failed, longest pause {pause:.1} s")))
+        });
+        results.collect()
+    }
+}
+
+/// Repeats every payment that may have had an effect, at a new instance that never knew the old primary.
+///
+/// Unknown outcomes are only counted, because a dead primary cannot tell which records it took along.
+fn audit(settings: &Settings) -> Outcome<Audit> {
+    let debited = Log::read(&settings.log).into_iter().filter_map(|entry| match entry {
+        Entry::DebitEnded { result: DebitResult::Refused, .. } => None,
+        Entry::DebitEnded { payment, .. } if Route::of(payment).runs_once() => Some(payment),
+        _ => None,
+    });
+    let fleet = Fleet::start(Settings { form: "none".into(), ..settings.clone() }, 1);
+    let audit = Audit::after_repeating(&Vec::from_iter(debited), &fleet, settings)?;
+    if audit.failures.is_empty() { Ok(audit) } else { Err(audit.failures.join("\n").into()) }
+}
+
+/// Ends the payments, even if a fixture panics.
+struct Stop<'a>(&'a AtomicBool);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Relaxed);
+    }
+}

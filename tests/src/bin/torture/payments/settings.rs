@@ -1,0 +1,53 @@
+//! [`Settings`]: the configuration of a payment service.
+
+use std::{path::PathBuf, time::Duration};
+
+use serde::{Deserialize, Serialize};
+use tairlock::Confirm;
+
+use super::servers::endpoint::GRACE;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    pub(super) url: String,
+    pub(super) prefix: String,
+    /// The form of `confirm`, as the command line spells it.
+    pub(super) form: String,
+    pub(super) log: PathBuf,
+    pub(super) times: Times,
+    pub(super) mishaps: Mishaps,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Times {
+    pub(super) ttl: Duration,
+    /// The `wait` of a payment and the `timeout` of a debit, if not the defaults.
+    pub(super) wait: Option<Duration>,
+    pub(super) connect: Option<Duration>,
+    /// The time between the beginning of a run and its debit.
+    pub(super) bank_delay: Duration,
+}
+
+/// What goes wrong in the service itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Mishaps {
+    None,
+    /// The bank declines or replies late, and bodies fail midway.
+    FailingBodies,
+    /// The planted fault: the service removes the records of some payments that it has made.
+    ForgottenRecords,
+}
+
+impl Settings {
+    pub(super) fn confirm(&self) -> Confirm {
+        match &*self.form {
+            "none" => Confirm::none(),
+            "1" => Confirm::replicas(1),
+            "connected-of:2" => Confirm::connected_of(2),
+            "degrading:1" => Confirm::degrading(1),
+            "degrading:1:1s" => Confirm::degrading_after(1, Duration::from_secs(1)),
+            "degrading:1:8s" => Confirm::degrading_after(1, GRACE),
+            other => panic!("no such form: {other}"),
+        }
+    }
+}
