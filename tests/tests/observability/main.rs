@@ -7,6 +7,7 @@ mod alerts;
 mod attribute;
 mod cancellation;
 mod documented;
+mod drift;
 mod lease;
 mod login;
 mod misuse;

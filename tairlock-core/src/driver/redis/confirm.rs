@@ -42,6 +42,7 @@ impl<'a> ConfirmGroup<'a> {
     ) -> Result<Self, BackendError> {
         let mut open = Vec::with_capacity(ops.len());
         for (at, (op, ask)) in ops.iter().enumerate() {
+            replicas.report_renewals(connection, op);
             let mut sequence = connection.capabilities().confirming(op)?;
             if connection.capabilities().is_proxy() {
                 sequence.wait_only_once(connection.now());

@@ -17,7 +17,7 @@ use crate::{
     dialect::{self, Batch, Reply},
     driver::{backend::Connection, lock},
     error::shortfall::Shortfall,
-    op::Response,
+    op::{ConfirmedOp, Op, Response},
     proto::{Address, Census, PartlyConfirmed, Witness},
     telemetry::ConfirmTelemetry,
     time::Timestamp,
@@ -144,12 +144,23 @@ impl Replicas {
     ) -> Response {
         let Count { acked, required, cause, .. } = *count;
         let server = || connection.endpoint().address();
+        let listed = u32::try_from(count.connected.len()).unwrap_or(u32::MAX);
+        self.telemetry.listed(server, listed, confirm.required());
         if count.is_enough() {
             self.telemetry.confirmed(server, acked, confirm.required());
             Response::Replicated
         } else {
             self.telemetry.refused(server, cause);
             Response::NotReplicated { acked, required, may_remain: false, cause }
+        }
+    }
+
+    /// Reports the leases that `op` renews, if a grace period applies to them on this server.
+    pub(super) fn report_renewals(&self, connection: &RedisConnection, op: &ConfirmedOp) {
+        if let (Op::RenewBatch(renewals), Some(grace)) = (&op.op, op.confirm.grace())
+            && self.known_witness(connection, op.confirm) == Some(Witness::History)
+        {
+            renewals.iter().for_each(|renewal| self.telemetry.renewing(renewal, grace));
         }
     }
 
