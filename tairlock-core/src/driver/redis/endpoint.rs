@@ -373,7 +373,7 @@ impl Endpoint {
 
 /// Returns the error of a command ahead of an operation as that of the operation, which was not sent.
 pub(super) fn unsent(error: BackendError) -> BackendError {
-    if error.is_ambiguous() { BackendError::new(error.kind(), error.to_string()) } else { error }
+    error.into_unsent()
 }
 
 impl fmt::Debug for Endpoint {

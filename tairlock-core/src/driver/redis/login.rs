@@ -12,7 +12,6 @@ use redis::{Client, ConnectionAddr, RedisResult};
 use super::{
     addresses::with_address,
     callback::{Callback, CallbackError, Function},
-    convert::REJECTED,
     convert::{address, connect_error},
     credentials::Credentials,
 };
@@ -20,7 +19,7 @@ use crate::{
     BackendError, BackendErrorKind, ConfigError,
     dialect::{self, Batch},
     driver::{Io, finished, timeout},
-    error::backend::PASSWORD_REMEDY,
+    error::backend::LoginFailure,
     proto::Address,
     sync::lock_ignoring_poison,
     time::Timestamp,
@@ -343,14 +342,16 @@ impl Login {
     /// Returns `error`, with the callback in place of the URL as the source of a password that was rejected.
     #[must_use]
     pub fn explain(&self, error: BackendError) -> BackendError {
-        let (Some(callback), text) = (&self.credentials, error.to_string()) else { return error };
-        let Some(address) = text.strip_suffix(REJECTED) else { return error };
+        let (Some(callback), Some(LoginFailure::Rejected)) =
+            (&self.credentials, error.login_failure)
+        else {
+            return error;
+        };
         let source = match callback.last_error() {
             Some(failure) => format!("that were last returned; since then {failure}"),
             None => "from the password file or the callback; check that they are current, and have no stray space".to_owned(),
         };
-        let text = format!("{address}the server rejected the user name or the password {source}");
-        BackendError::outdated_credentials(text)
+        BackendError::outdated_credentials(format!("{} {source}", error.without_hint()))
     }
 }
 
@@ -368,11 +369,11 @@ pub(super) const PRIMARY_LOGIN: &str = "the primary has a login of its own: pass
 
 /// Returns `error`, with `remedy` in place of the general advice to put the password into the URL.
 pub(super) fn with_login_remedy(error: BackendError, remedy: &str) -> BackendError {
-    let text = error.to_string();
-    let is_general = text.ends_with(REJECTED) || text.ends_with(PASSWORD_REMEDY);
-    match text.rsplit_once("; ").filter(|_| is_general) {
-        Some((cause, _)) => BackendError::new(error.kind(), cause).with_hint(remedy),
-        None => error,
+    match error.login_failure {
+        Some(LoginFailure::Missing | LoginFailure::Rejected) => {
+            error.without_hint().with_hint(remedy)
+        }
+        _ => error,
     }
 }
 

@@ -247,10 +247,7 @@ impl Shared {
     fn ask(&self, index: usize, questions: &mut Connection, address: &str) -> RedisResult<()> {
         let asked_at = self.io.now();
         let replies = send(questions, &dialect::query_primary(&self.name))?;
-        // A new error, because it is not ambiguous: no operation was sent.
-        let failed = |error: BackendError| {
-            BackendError::new(error.kind(), error.to_string()).at_address(address)
-        };
+        let failed = |error: BackendError| error.into_unsent().at_address(address);
         let report = dialect::parse_primary(replies).map_err(failed);
         let is_logged_out = report.as_ref().is_err_and(|it| it.kind() == BackendErrorKind::Auth);
         self.report(index, report, asked_at);

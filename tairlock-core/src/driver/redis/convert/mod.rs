@@ -11,6 +11,7 @@ use super::addresses::address_of;
 use crate::{
     BackendError, BackendErrorKind, Key,
     dialect::{self, Batch, Command, Reply},
+    error::backend::LoginFailure,
     key::slot::slot,
     proto::Invalidation,
 };
@@ -70,7 +71,7 @@ pub(super) const NOT_REDIS: &str = "the server does not speak the Redis protocol
                          if the port expects TLS";
 
 /// The error of a login. It is the same for every password, so that it tells nothing about one.
-pub(super) const REJECTED: &str = "the server rejected the user name or the password; correct them in the URL: \
+const REJECTED: &str = "the server rejected the user name or the password; correct them in the URL: \
                         `redis://user:password@host`, or `redis://:user:password@host` for an account of Tair, \
                         with each `%` written `%25`";
 
@@ -106,7 +107,9 @@ pub fn connect_error(error: &RedisError, address: &str) -> BackendError {
         ErrorKind::Parse => BackendError::new(BackendErrorKind::Unreachable, NOT_REDIS),
         _ => BackendError::new(BackendErrorKind::Unreachable, single_line(error)),
     };
-    BackendError::new(converted.kind(), format!("{address}: {converted}"))
+    let mut error = BackendError::new(converted.kind(), format!("{address}: {converted}"));
+    error.login_failure = converted.login_failure;
+    error
 }
 
 /// Converts the reply to `AUTH`. redis-rs calls every error there a failed authentication, also that of a busy server.
@@ -117,7 +120,9 @@ fn login_error(error: &RedisError) -> BackendError {
         return BackendError::new(BackendErrorKind::Auth, text);
     }
     if error.code().is_none() || reply.kind() == BackendErrorKind::Auth {
-        return BackendError::new(BackendErrorKind::Auth, REJECTED);
+        let mut error = BackendError::new(BackendErrorKind::Auth, REJECTED);
+        error.login_failure = Some(LoginFailure::Rejected);
+        return error;
     }
     dialect::detect::with_admission_hint(reply)
 }
