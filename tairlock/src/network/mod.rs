@@ -107,6 +107,10 @@ impl Given for GivenConnection {
         })
     }
 
+    fn is_one_connection(&self) -> bool {
+        true
+    }
+
     fn reconnects(&self) -> bool {
         matches!(self.raw, RawConnection::Manager(_))
     }

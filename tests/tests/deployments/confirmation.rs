@@ -153,3 +153,42 @@ fn blocking_attribute_confirms_grants() {
     let error = run(&client, 7).expect_err("there is one");
     assert!(matches!(error, Error::NotReplicated { acked: 1, required: 2, .. }), "{error}");
 }
+
+#[tokio::test]
+async fn own_connection_advises_an_address_after_a_failover() {
+    let [old, new] = [(); 2].map(|()| Server::redis7().start().expect("a server"));
+    let redis = redis::Client::open(old.url()).expect("a URL");
+    let config = redis::aio::ConnectionManagerConfig::new()
+        .set_response_timeout(None)
+        .set_connection_timeout(None);
+    let manager = redis.get_connection_manager_with_config(config).await.expect("a connection");
+    let mut clients = Vec::new();
+    for (builder, is_advised) in [
+        (Client::builder().connection_manager(manager.clone()), true),
+        (Client::builder().redis_client(redis), false),
+        (Client::builder().connection_manager(manager), true),
+    ] {
+        let client = builder.connect_timeout(HANG_TIMEOUT).build().await.expect("a client");
+        clients.push((client, is_advised));
+    }
+    let check = async |clients: &[(Client, bool)]| {
+        for (client, is_advised) in clients.iter().chain(clients) {
+            let error = client.lock("k").try_acquire().await.expect_err("no primary").to_string();
+            assert_eq!(
+                error.matches("`redis_client`").count(),
+                usize::from(*is_advised),
+                "{error}"
+            );
+            assert!(!(*is_advised && error.contains("connect to the primary")), "{error}");
+        }
+    };
+    redis::cmd("REPLICAOF")
+        .arg("127.0.0.1")
+        .arg(new.port())
+        .exec(&mut old.cli())
+        .expect("a replica");
+    check(&clients[..2]).await;
+    old.pause();
+    check(&clients[2..]).await;
+    old.resume();
+}

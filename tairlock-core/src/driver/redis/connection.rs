@@ -17,7 +17,7 @@ use super::{
         address, handshake_error, refuses_hello, resp2, speaks_resp3, unused_key, without_database,
         without_echo, without_lib_name,
     },
-    endpoint::{Endpoint, Located, Source, unsent},
+    endpoint::{Endpoint, Located, Source},
     host_name::Route,
     login::Issued,
     refusal::refusal,
@@ -203,7 +203,7 @@ impl RedisConnection {
             }
             if matches!(&endpoint.source, Source::Given(given) if !given.reconnects()) {
                 let text = format!(
-                    "{error}; this connection does not reconnect, so pass a URL or a `ConnectionManager` instead; \
+                    "{error}; this connection does not reconnect, so pass a URL or `redis_client` instead; \
                      if the server closes the connection at a command that it does not know, set `command_set`"
                 );
                 return Err(BackendError::new(error.kind(), text));
@@ -217,7 +217,9 @@ impl RedisConnection {
 
     /// Checks that the server is a primary.
     pub(super) async fn check_role(&self, deadline: Timestamp) -> Result<(), BackendError> {
-        dialect::parse_role(self.send(dialect::role(), deadline).await.map_err(unsent)?.first())
+        dialect::parse_role(
+            self.send(dialect::role(), deadline).await.map_err(BackendError::into_unsent)?.first(),
+        )
     }
 
     async fn detect(
@@ -343,7 +345,7 @@ impl RedisConnection {
                 }
             }
         }
-        replies.map(|replies| coalesced.expand(replies))
+        Ok(coalesced.expand(replies.map_err(|error| self.endpoint.with_failover_hint(error))?))
     }
 
     /// Makes the connection ready for operations at `now`, and returns what is left of `timeout`. `needs_check` says whether
@@ -373,7 +375,7 @@ impl RedisConnection {
             }
             Ok((now + timeout).since(self.endpoint.now()))
         });
-        preparing.await.map_err(unsent)
+        preparing.await.map_err(BackendError::into_unsent)
     }
 
     /// Replaces credentials that end soon. If there are no others, or the server rejects them, the connection stays in use:
@@ -546,7 +548,7 @@ impl RedisConnection {
                 let text = "the server has ended the login of the connection";
                 Err(BackendError::new(BackendErrorKind::Unreachable, text))
             }
-            response => response,
+            response => response.map_err(|error| self.endpoint.with_failover_hint(error)),
         };
         match &self.endpoint.settings.redirects {
             Some(redirects) => redirects.on_response(response, &self.generation),

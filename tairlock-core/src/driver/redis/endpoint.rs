@@ -296,7 +296,7 @@ impl Endpoint {
         let connected = match timeout(self.io(), limit, connect(began + limit)).await {
             Some(Ok(connected)) => Ok(connected),
             Some(Err(error)) if error.kind() != BackendErrorKind::Timeout => {
-                let error = self.login.explain(unsent(error));
+                let error = self.login.explain(error.into_unsent());
                 Err(match self.source {
                     Source::Sentinels(..) => with_login_remedy(error, PRIMARY_LOGIN),
                     _ => error,
@@ -353,7 +353,7 @@ impl Endpoint {
     #[must_use]
     pub fn no_connection(&self, timeout: Duration) -> BackendError {
         let reason = lock(&self.history).backoff.reason(self.now());
-        reason.unwrap_or_else(|| self.late(timeout))
+        reason.map_or_else(|| self.late(timeout), |it| self.with_failover_hint(it))
     }
 
     fn late(&self, timeout: Duration) -> BackendError {
@@ -367,14 +367,28 @@ impl Endpoint {
         }
         let (address, timeout) = (self.address(), crate::time::rounded(timeout));
         let text = format!("{address}: no connection within {timeout:?}");
-        BackendError::new(BackendErrorKind::Unreachable, text)
+        let error = BackendError::new(BackendErrorKind::Unreachable, text);
+        if self.is_one_connection() { error.with_hint(NO_FAILOVER) } else { error }
+    }
+
+    /// Returns `error`, with its remedy if it may be that of an old primary which the client cannot leave.
+    pub(super) fn with_failover_hint(&self, error: BackendError) -> BackendError {
+        let may_be_replaced =
+            error.is_readonly_replica() || error.kind() == BackendErrorKind::Timeout;
+        if may_be_replaced && self.is_one_connection() {
+            error.without_hint().with_hint(NO_FAILOVER)
+        } else {
+            error
+        }
+    }
+
+    fn is_one_connection(&self) -> bool {
+        matches!(&self.source, Source::Given(given) if given.is_one_connection())
     }
 }
 
-/// Returns the error of a command ahead of an operation as that of the operation, which was not sent.
-pub(super) fn unsent(error: BackendError) -> BackendError {
-    error.into_unsent()
-}
+const NO_FAILOVER: &str =
+    "a connection of your own does not follow a failover, so pass a URL or `redis_client` instead";
 
 impl fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

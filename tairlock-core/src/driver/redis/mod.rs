@@ -153,6 +153,11 @@ pub trait Given: Send + Sync {
     fn reconnects(&self) -> bool {
         true
     }
+
+    /// Returns whether all wires share one connection, so that the client cannot leave a server.
+    fn is_one_connection(&self) -> bool {
+        false
+    }
 }
 
 /// The connections to one server for [`ConnectionRole::Commands`] and [`ConnectionRole::Background`].

@@ -6,7 +6,7 @@ use super::{
     Connections,
     connection::dial,
     convert::unused_key,
-    endpoint::{Endpoint, Located, Settings, Source, unsent},
+    endpoint::{Endpoint, Located, Settings, Source},
     pool::Pool,
     replicas::{Replicas, take_census},
     tracking::Tracking,
@@ -116,7 +116,7 @@ impl Server {
     ) -> Result<SharedConnection, BackendError> {
         let limit = timeout.min(self.endpoint.timeouts().response);
         let checked = async move {
-            substitute.send_batch(ping(), limit).await.map_err(unsent)?;
+            substitute.send_batch(ping(), limit).await.map_err(BackendError::into_unsent)?;
             Ok(substitute)
         };
         let mut both = Concurrent::default();

@@ -17,7 +17,7 @@ pub(super) use plain_url::ServerOrCluster;
 use redis::Client;
 
 use super::{
-    endpoint::{Settings, Source, unsent},
+    endpoint::{Settings, Source},
     server::Server,
 };
 use crate::{
@@ -152,7 +152,7 @@ impl Cluster {
             let wait = if next.is_some() { total / 8 } else { Duration::MAX };
             match next {
                 Some(source) => fetching.push(source.clone(), Box::pin(self.fetch_slots(source))),
-                None if fetching.is_empty() => return Err(unsent(last_error)),
+                None if fetching.is_empty() => return Err(last_error.into_unsent()),
                 None => {}
             }
             match timeout(io, wait, poll_fn(|cx| fetching.poll_next(cx))).await {
