@@ -84,6 +84,12 @@ pub enum Endpoint {
     Quorum(Vec<String>),
 }
 
+impl From<String> for Endpoint {
+    fn from(url: String) -> Self {
+        Self::Url(url)
+    }
+}
+
 /// The protocol between clients and a real server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {

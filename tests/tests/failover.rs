@@ -18,7 +18,6 @@ use tairlock_tests::{
     deployment::Replicated,
     driver::{Config, Driver, LockOptions, TestClient, TestGuard},
     for_each_driver,
-    test_server::TestServer,
 };
 
 for_each_driver!(unconfirmed_lock_has_two_holders, confirmed_lock_has_a_single_holder);
@@ -28,10 +27,7 @@ const FAILOVERS: u32 = 10;
 const TTL: u64 = 1_200;
 
 fn client_of(driver: &dyn Driver, server: &Server) -> Box<dyn TestClient> {
-    let config = Config { url: Some(server.url()), ..Config::default() };
-    driver
-        .client(&TestServer::memory(), &config)
-        .unwrap_or_else(|error| panic!("connecting: {error}"))
+    driver.connect(&Config::at(server.url())).unwrap_or_else(|error| panic!("connecting: {error}"))
 }
 
 fn by_one() -> Confirm {

@@ -14,7 +14,6 @@ use tairlock_tests::{
         TokioDriver,
     },
     program::Program,
-    test_server::TestServer,
 };
 
 const RESIGNATIONS: usize = 500;
@@ -24,10 +23,7 @@ fn main() {
     let server = Server::redis7().start().expect("a server");
     let drivers: [&dyn Driver; 2] = [&TokioDriver::default(), &BlockingDriver];
     for driver in drivers {
-        let client = || {
-            let config = Config { url: Some(server.url()), ..Config::default() };
-            driver.client(&TestServer::memory(), &config).expect("a client")
-        };
+        let client = || driver.connect(&Config::at(server.url())).expect("a client");
         let name = driver.name();
         let resigned = resignations(&*client(), &*client());
         println!("{name}: a new leader {} after a resignation", percentiles(resigned));

@@ -11,7 +11,7 @@ use tairlock_tests::{
     Server,
     deployment::{Cluster, Replicated, Sentinels},
     driver::{BlockingDriver, Config, Driver, LockOptions, TestClient, TokioDriver},
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 const PAIRS: usize = 3_000;
@@ -51,8 +51,7 @@ fn main() {
 }
 
 fn client(driver: &dyn Driver, at: &Endpoint) -> Box<dyn TestClient> {
-    let config = Config { endpoint: Some(at.clone()), ..Config::default() };
-    driver.client(&TestServer::memory(), &config).expect("a client")
+    driver.connect(&Config::at(at.clone())).expect("a client")
 }
 
 fn pair(client: &dyn TestClient, options: &LockOptions) {

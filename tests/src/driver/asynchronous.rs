@@ -20,7 +20,7 @@ use super::{
     permits::{Wrap as _, guard, lock_of, permits},
     values::{value, with_options},
 };
-use crate::test_server::{Endpoint, TestServer};
+use crate::test_server::Endpoint;
 
 /// An executor that runs a future to its end.
 pub(super) trait Executor: Clone + Send + Sync + 'static {
@@ -30,7 +30,6 @@ pub(super) trait Executor: Clone + Send + Sync + 'static {
 /// Returns a client that is built and used under `executor`.
 pub(super) fn client<E: Executor>(
     executor: E,
-    test_server: &TestServer,
     config: &Config,
 ) -> Result<Box<dyn TestClient>, Error> {
     let mut builder = Client::builder().prefix(&config.prefix).command_set(config.command_set);
@@ -55,13 +54,13 @@ pub(super) fn client<E: Executor>(
     if config.polls {
         builder = builder.wait_mode(WaitMode::Poll);
     }
-    if let Some(confirm) = config.confirm.or_else(|| test_server.confirm()) {
+    if let Some(confirm) = config.confirm {
         builder = builder.confirm(confirm);
     }
     if config.confirms_writes {
         builder = builder.confirm_writes(true);
     }
-    builder = match config.endpoint().unwrap_or_else(|| test_server.endpoint()) {
+    builder = match config.endpoint().unwrap_or_else(|| Endpoint::Store(Default::default())) {
         Endpoint::Store(store) => builder.in_memory_with(store),
         Endpoint::Url(url) => builder.url(url),
         Endpoint::Cluster(urls) => builder.cluster(urls),

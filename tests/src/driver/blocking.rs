@@ -15,7 +15,7 @@ use super::{
     permits::{Wrap as _, guard, lock_of, permits},
     values::{value, with_options},
 };
-use crate::test_server::{Endpoint, TestServer};
+use crate::test_server::Endpoint;
 
 /// The blocking driver.
 #[derive(Debug, Default)]
@@ -26,9 +26,8 @@ impl Driver for BlockingDriver {
         "blocking"
     }
 
-    fn client(
+    fn connect(
         &self,
-        test_server: &TestServer,
         config: &Config,
     ) -> Result<Box<dyn TestClient>, Error> {
         let mut builder = Client::builder().prefix(&config.prefix).command_set(config.command_set);
@@ -53,13 +52,13 @@ impl Driver for BlockingDriver {
         if config.polls {
             builder = builder.wait_mode(WaitMode::Poll);
         }
-        if let Some(confirm) = config.confirm.or_else(|| test_server.confirm()) {
+        if let Some(confirm) = config.confirm {
             builder = builder.confirm(confirm);
         }
         if config.confirms_writes {
             builder = builder.confirm_writes(true);
         }
-        builder = match config.endpoint().unwrap_or_else(|| test_server.endpoint()) {
+        builder = match config.endpoint().unwrap_or_else(|| Endpoint::Store(Default::default())) {
             Endpoint::Store(store) => builder.in_memory_with(store),
             Endpoint::Url(url) => builder.url(url),
             Endpoint::Cluster(urls) => builder.cluster(urls),

@@ -86,18 +86,25 @@ pub trait Driver: Send + Sync {
     /// The name.
     fn name(&self) -> &'static str;
 
-    /// Returns a new client of `test_server`.
+    /// Returns a new client of the endpoint in `config`, or else of an embedded server of its own.
+    fn connect(&self, config: &Config) -> Result<Box<dyn TestClient>, Error>;
+
+    /// As [`Self::connect`], with the endpoint and the `confirm` of `test_server` as the defaults.
     fn client(
         &self,
         test_server: &TestServer,
         config: &Config,
-    ) -> Result<Box<dyn TestClient>, Error>;
+    ) -> Result<Box<dyn TestClient>, Error> {
+        let endpoint = config.endpoint().or_else(|| Some(test_server.endpoint()));
+        let confirm = config.confirm.or_else(|| test_server.confirm());
+        self.connect(&Config { endpoint, confirm, ..config.clone() })
+    }
 
     /// Blocks every thread of the driver's executor for `duration`, if it has an executor of its own.
     fn block_executor(&self, _duration: Duration) {}
 }
 
-/// The configuration of a client, except its server.
+/// The configuration of a client.
 #[derive(Clone, Debug, Default)]
 pub struct Config {
     /// The prefix of every key.
@@ -133,6 +140,19 @@ pub struct Config {
 }
 
 impl Config {
+    /// Returns the product's defaults for `endpoint`, which may be a URL.
+    #[must_use]
+    pub fn at(endpoint: impl Into<Endpoint>) -> Self {
+        Self { endpoint: Some(endpoint.into()), ..Self::default() }
+    }
+
+    /// As [`Self::at`], with timeouts that no busy machine misses. Use it unless a timeout must end a call.
+    #[must_use]
+    pub fn patient(endpoint: impl Into<Endpoint>) -> Self {
+        let limit = Some(crate::HANG_TIMEOUT);
+        Self { response: limit, connect: limit, ..Self::at(endpoint) }
+    }
+
     fn credentials(&self) -> Option<impl Fn(&str) -> io::Result<Credentials> + use<>> {
         let (file, lifetime) = (self.password_file.clone()?, self.password_lifetime);
         Some(move |_: &str| {

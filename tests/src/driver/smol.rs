@@ -8,7 +8,6 @@ use super::{
     Config, Driver, TestClient,
     asynchronous::{Executor, client},
 };
-use crate::test_server::TestServer;
 
 /// The async driver under smol.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,12 +18,11 @@ impl Driver for SmolDriver {
         "smol"
     }
 
-    fn client(
+    fn connect(
         &self,
-        test_server: &TestServer,
         config: &Config,
     ) -> Result<Box<dyn TestClient>, Error> {
-        client(*self, test_server, config)
+        client(*self, config)
     }
 }
 

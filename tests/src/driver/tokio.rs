@@ -9,7 +9,6 @@ use super::{
     Config, Driver, TestClient,
     asynchronous::{Executor, client},
 };
-use crate::test_server::TestServer;
 
 /// The threads of the runtime.
 const THREADS: usize = 2;
@@ -30,12 +29,11 @@ impl Driver for TokioDriver {
         "tokio"
     }
 
-    fn client(
+    fn connect(
         &self,
-        test_server: &TestServer,
         config: &Config,
     ) -> Result<Box<dyn TestClient>, Error> {
-        client(self.0.handle().clone(), test_server, config)
+        client(self.0.handle().clone(), config)
     }
 
     fn block_executor(&self, duration: Duration) {

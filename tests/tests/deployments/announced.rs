@@ -5,7 +5,7 @@ use tairlock_tests::{
     Proxy, Server,
     deployment::{Cluster, Sentinels},
     driver::{Config, Driver, LockOptions},
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{client_of, cluster_of, for_either_driver, key_at, take};
@@ -33,12 +33,11 @@ fn address_map_leads_to_the_nodes(driver: &dyn Driver) {
     let cluster = Cluster::proxied(Server::redis7).expect("a cluster");
     let announced = cluster.proxies().iter().map(Proxy::port);
     let config = Config {
-        endpoint: Some(Endpoint::Cluster(vec![cluster.nodes()[0].url()])),
         ports: Some(announced.zip(cluster.nodes().iter().map(Server::port)).collect()),
-        ..Config::default()
+        ..Config::at(Endpoint::Cluster(vec![cluster.nodes()[0].url()]))
     };
     cluster.proxies().iter().for_each(|proxy| proxy.refuse(true));
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&config).expect("a client");
     for at in 0..3 {
         let guard = take(&*client, &LockOptions::new(key_at(&cluster, at)).wait(10_000));
         assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
@@ -50,11 +49,10 @@ fn address_map_leads_to_the_primary(driver: &dyn Driver) {
     let primary = &sentinels.servers()[sentinels.primary().expect("a primary")];
     let tunnel = Proxy::start(primary.addr()).expect("a proxy");
     let config = Config {
-        endpoint: Some(Endpoint::Sentinel(sentinels.name().to_owned(), sentinels.urls())),
         ports: Some([(primary.port(), tunnel.port())].into()),
-        ..Config::default()
+        ..Config::at(Endpoint::Sentinel(sentinels.name().to_owned(), sentinels.urls()))
     };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&config).expect("a client");
     drop(take(&*client, &LockOptions::new("k").wait(10_000)));
     assert!(tunnel.count("SET k") > 0);
 }

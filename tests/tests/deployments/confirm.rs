@@ -7,7 +7,7 @@ use tairlock_tests::{
     Server,
     deployment::{Sentinels, await_acks},
     driver::{Config, Driver, LockOptions, TestClient},
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{cluster_of, for_either_driver, key_at, take};
@@ -16,8 +16,8 @@ for_either_driver!(each_nodes_replicas_confirm, confirmed_lock_survives_a_killed
 
 fn confirmed(driver: &dyn Driver, at: Endpoint, timeout: u64) -> Box<dyn TestClient> {
     let confirm = Some(Confirm::replicas(1).timeout(Duration::from_millis(timeout)));
-    let config = Config { endpoint: Some(at), confirm, ..Config::default() };
-    driver.client(&TestServer::memory(), &config).unwrap_or_else(|error| panic!("{error}"))
+    let config = Config { confirm, ..Config::at(at) };
+    driver.connect(&config).unwrap_or_else(|error| panic!("{error}"))
 }
 
 fn each_nodes_replicas_confirm(driver: &dyn Driver) {

@@ -20,7 +20,7 @@ use tairlock_tests::{
     proxy::Fault,
     real_time::{await_renewal, wait_until},
     server::Builder,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 use tempfile::TempDir;
 
@@ -70,11 +70,11 @@ impl PasswordFile {
 
     fn config(&self, at: Endpoint) -> Config {
         let (password_file, connect) = (Some(self.path()), Some(HANG_TIMEOUT));
-        Config { endpoint: Some(at), password_file, connect, ..Config::default() }
+        Config { password_file, connect, ..Config::at(at) }
     }
 
     fn client(&self, driver: &dyn Driver, at: Endpoint) -> Result<Box<dyn TestClient>, Error> {
-        driver.client(&TestServer::memory(), &self.config(at))
+        driver.connect(&self.config(at))
     }
 }
 
@@ -142,7 +142,7 @@ fn proxied(driver: &dyn Driver, file: &PasswordFile) -> (Server, Proxy, Box<dyn 
         polls: true,
         ..file.config(Endpoint::Url(format!("redis://app@{}", proxy.addr())))
     };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&config).expect("a client");
     (server, proxy, client)
 }
 
@@ -217,7 +217,7 @@ fn late_callback_is_no_wrong_password(driver: &dyn Driver) {
         response: Some(HANG_TIMEOUT),
         ..file.config(Endpoint::Url(url(&servers[0])))
     };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&config).expect("a client");
     // A named pipe keeps the callback waiting until the test writes to it.
     fs::remove_file(file.path()).expect("the file");
     assert!(Command::new("mkfifo").arg(file.path()).status().expect("mkfifo").success());

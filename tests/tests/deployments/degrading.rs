@@ -11,7 +11,7 @@ use tairlock_tests::{
     deployment::Replicated,
     driver::{BlockingDriver, Config, Driver, LockOptions, TestClient},
     real_time::wait_until,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{cluster_of, for_either_driver, key_at, take};
@@ -27,10 +27,9 @@ const RECORD: &str = "tairlock:replicas";
 const IN_GRACE: &str = "for the whole grace period";
 
 fn client_with(driver: &dyn Driver, at: Endpoint, confirm: Confirm) -> Box<dyn TestClient> {
-    let (response, connect) = (Some(HANG_TIMEOUT), Some(HANG_TIMEOUT));
-    let (endpoint, confirm) = (Some(at), Some(confirm.timeout(Duration::from_millis(50))));
-    let config = Config { endpoint, confirm, response, connect, ..Config::default() };
-    driver.client(&TestServer::memory(), &config).expect("a client")
+    let confirm = Some(confirm.timeout(Duration::from_millis(50)));
+    let config = Config { confirm, ..Config::patient(at) };
+    driver.connect(&config).expect("a client")
 }
 
 fn client(driver: &dyn Driver, server: &Server) -> Box<dyn TestClient> {

@@ -9,7 +9,7 @@ use tairlock_tests::{
     driver::{BlockingDriver, Config, Driver, LockOptions, TestClient},
     real_time::{await_renewal, wait_until},
     targets::ROUND_TRIPS,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{client_of, for_either_driver, patient, take};
@@ -76,9 +76,8 @@ fn crowd_is_served_by_a_quorum(driver: &dyn Driver) {
     let (_servers, proxies, at) = three_members();
     // A member has only a third of the response timeout.
     let limit = Some(Duration::from_secs(3));
-    let config =
-        Config { endpoint: Some(at), response: limit, connect: limit, ..Config::default() };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let config = Config { response: limit, connect: limit, ..Config::at(at) };
+    let client = driver.connect(&config).expect("a client");
     crowd_at_each_distance(&*client, &proxies, Confirm::none());
 }
 

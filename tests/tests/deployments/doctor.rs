@@ -14,7 +14,7 @@ use tairlock_tests::{
     proxy::{Fault, Profile},
     real_time::wait_until,
     server::Builder,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{client_of, cluster_of, for_either_driver};
@@ -54,9 +54,8 @@ fn examine(driver: &dyn Driver, url: String) -> Report {
 
 fn examine_with(driver: &dyn Driver, at: Endpoint, confirm: Option<Confirm>) -> Report {
     // Each write of the trial waits for the disk.
-    let (response, connect) = (Some(HANG_TIMEOUT), Some(HANG_TIMEOUT));
-    let config = Config { endpoint: Some(at), confirm, response, connect, ..Config::default() };
-    let report = driver.client(&TestServer::memory(), &config).and_then(|client| client.doctor());
+    let config = Config { confirm, ..Config::patient(at) };
+    let report = driver.connect(&config).and_then(|client| client.doctor());
     report.unwrap_or_else(|error| panic!("examining: {error}"))
 }
 
@@ -189,7 +188,7 @@ fn quorum_servers_are_examined_one_by_one(driver: &dyn Driver) {
 }
 
 fn memory_and_single_nodes_are_examined(driver: &dyn Driver) {
-    let memory = driver.client(&TestServer::memory(), &Config::default()).expect("a client");
+    let memory = driver.connect(&Config::default()).expect("a client");
     let report = memory.doctor().expect("a report");
     assert!(report.is_sound());
     assert_finding(&report, "embedded", Severity::Notice, "this process");

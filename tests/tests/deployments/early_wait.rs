@@ -13,7 +13,7 @@ use tairlock_tests::{
     real_time::wait_until,
     server::Builder,
     targets::tair,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{connected, for_either_driver, key_at, take};
@@ -36,15 +36,7 @@ const ONE: Confirm = Confirm::replicas(1).timeout(TIMEOUT);
 const EARLY: &str = "WAIT 1 10";
 
 fn config(at: Endpoint) -> Config {
-    let (response, connect) = (Some(HANG_TIMEOUT), Some(HANG_TIMEOUT));
-    Config {
-        endpoint: Some(at),
-        confirm: Some(ONE),
-        confirms_writes: true,
-        response,
-        connect,
-        ..Config::default()
-    }
+    Config { confirm: Some(ONE), confirms_writes: true, ..Config::patient(at) }
 }
 
 fn lock(key: &str) -> LockOptions {
@@ -73,7 +65,7 @@ impl Pair {
     fn start(driver: &dyn Driver, with: impl Fn() -> Builder) -> Self {
         let servers = Replicated::start(with, 1).expect("servers");
         let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
-        let client = driver.client(&TestServer::memory(), &config(Endpoint::Url(proxy.url())));
+        let client = driver.connect(&config(Endpoint::Url(proxy.url())));
         Self { client: client.expect("a client"), proxy, servers }
     }
 
@@ -116,8 +108,7 @@ fn follow_up_on_a_moved_hash_waits_again(driver: &dyn Driver) {
     let config = Config { confirm: None, ..config };
     // The second client loads the scripts, so that the follow-up is the only further round trip.
     for command_set in [CommandSet::Scripts, CommandSet::Detect] {
-        let client =
-            driver.client(&TestServer::memory(), &Config { command_set, ..config.clone() });
+        let client = driver.connect(&Config { command_set, ..config.clone() });
         client.expect("a client").value(&ValueOptions::new("v")).overwrite(b"1").expect("a hash");
     }
     pair.stall();
@@ -154,7 +145,7 @@ fn claim_has_a_write_to_wait_for(driver: &dyn Driver) {
 
 fn redirected_write_waits_on_its_new_node(driver: &dyn Driver) {
     let cluster = Cluster::proxied(Server::redis7).expect("a cluster");
-    let client = driver.client(&TestServer::memory(), &config(Endpoint::Cluster(cluster.urls())));
+    let client = driver.connect(&config(Endpoint::Cluster(cluster.urls())));
     let (client, key) = (client.expect("a client"), key_at(&cluster, 0));
     _ = take(&*client, &lock(&key).confirm(ONE.timeout(HANG_TIMEOUT))).release();
     cluster.begin_move(slot(key.as_bytes()), 1).expect("a moving slot");
@@ -170,7 +161,7 @@ fn replica_beyond_the_count_must_acknowledge_too(driver: &dyn Driver) {
     let deployment = connected::deployment();
     let at = Endpoint::Sentinel(deployment.name().to_owned(), deployment.urls());
     let confirm = Some(Confirm::connected_of(1).timeout(TIMEOUT * 4));
-    let client = driver.client(&TestServer::memory(), &Config { confirm, ..config(at) });
+    let client = driver.connect(&Config { confirm, ..config(at) });
     let client = client.expect("a client");
     let unconfirmed = crate::patient(driver, Endpoint::Url(deployment.servers()[0].url()));
     unconfirmed.value(&ValueOptions::new("loads the script")).create(b"1").expect("a value");
@@ -217,7 +208,7 @@ fn proxy_gets_a_separate_wait(driver: &dyn Driver) {
     let servers = Replicated::start(Server::redis7, 1).expect("servers");
     let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
     proxy.deny("CLIENT ID");
-    let client = driver.client(&TestServer::memory(), &config(Endpoint::Url(proxy.url())));
+    let client = driver.connect(&config(Endpoint::Url(proxy.url())));
     servers.link(0).stall();
     assert_not_replicated(&*client.expect("a client"), &lock("k"));
     assert_eq!([EARLY, "WAIT 1 80"].map(|it| proxy.count(it)), [0, 1]);

@@ -8,7 +8,7 @@ use tairlock_tests::{
     driver::{Config, Driver, TestClient},
     proxy::Fault,
     real_time::wait_until,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{cluster_of, for_either_driver, key_at, kind};
@@ -25,7 +25,7 @@ for_either_driver!(
 fn lazy(driver: &dyn Driver, at: Endpoint, config: Config) -> Box<dyn TestClient> {
     let (response, connect) = (Some(HANG_TIMEOUT * 4), Some(HANG_TIMEOUT));
     let config = Config { endpoint: Some(at), is_lazy: true, response, connect, ..config };
-    driver.client(&TestServer::memory(), &config).expect("a client")
+    driver.connect(&config).expect("a client")
 }
 
 fn server() -> Server {

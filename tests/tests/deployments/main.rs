@@ -38,7 +38,7 @@ use tairlock_tests::{
     deployment::{Cluster, Sentinels},
     driver::{Config, Driver, LockOptions, TestClient, TestGuard},
     server::Builder,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 /// Makes a test of each function for an async driver and for the blocking one: the others differ in
@@ -60,15 +60,14 @@ macro_rules! for_either_driver {
 use for_either_driver;
 
 fn client_of(driver: &dyn Driver, at: Endpoint) -> Result<Box<dyn TestClient>, Error> {
-    driver.client(&TestServer::memory(), &Config { endpoint: Some(at), ..Config::default() })
+    driver.connect(&Config::at(at))
 }
 
 /// Returns a client whose calls do not time out on a busy machine, for tests of exact outcomes.
 fn patient(driver: &dyn Driver, at: Endpoint) -> Box<dyn TestClient> {
     let timeout = Some(Duration::from_secs(10));
-    let config =
-        Config { endpoint: Some(at), response: timeout, connect: timeout, ..Config::default() };
-    driver.client(&TestServer::memory(), &config).unwrap_or_else(|error| panic!("{error}"))
+    let config = Config { response: timeout, connect: timeout, ..Config::at(at) };
+    driver.connect(&config).unwrap_or_else(|error| panic!("{error}"))
 }
 
 fn cluster_of(with: impl Fn() -> Builder) -> Cluster {

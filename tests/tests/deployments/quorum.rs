@@ -12,7 +12,7 @@ use tairlock_tests::{
     driver::{Config, Driver, LockOptions, TestClient, ValueOptions},
     for_each_driver,
     real_time::wait_until,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{HANG_TIMEOUT, take};
@@ -66,7 +66,7 @@ impl QuorumNodes {
         config: Config,
     ) -> Result<Box<dyn TestClient>, Error> {
         let endpoint = Some(Endpoint::Quorum(self.0.urls()));
-        driver.client(&TestServer::memory(), &Config { endpoint, ..config })
+        driver.connect(&Config { endpoint, ..config })
     }
 
     /// Returns the number of servers that have `key`.
@@ -256,14 +256,8 @@ fn duplicate_server_is_refused(driver: &dyn Driver) {
     let server = Server::redis7().start().expect("a server");
     let proxies: Vec<_> = (0..2).map(|_| Proxy::start(server.addr()).expect("a proxy")).collect();
     let twice = vec![server.url(), server.url(), "redis://127.0.0.1:1".to_owned()];
-    let connect = |quorum: Vec<String>| {
-        driver
-            .client(
-                &TestServer::memory(),
-                &Config { endpoint: Some(Endpoint::Quorum(quorum)), ..Config::default() },
-            )
-            .map(drop)
-    };
+    let connect =
+        |quorum: Vec<String>| driver.connect(&Config::at(Endpoint::Quorum(quorum))).map(drop);
     let error = connect(twice).unwrap_err();
     assert!(matches!(error, Error::Config(ConfigError::DuplicateServer { .. })), "{error}");
     // Two names for one server.

@@ -4,14 +4,14 @@ use std::{collections::BTreeSet, slice, thread, time::Duration};
 
 use tairlock::Confirm;
 use tairlock_tests::{
-    HANG_TIMEOUT, Proxy, Server,
+    Proxy, Server,
     deployment::{Cluster, Replicated},
     driver::{
         BlockingDriver, Config, Driver, LockOptions, OnceOptions, Part, TestClient, TokioDriver,
         ValueOptions,
     },
     real_time::wait_until,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{for_either_driver, push, take};
@@ -78,17 +78,9 @@ fn once(client: &dyn TestClient, key: &str, body: impl Fn()) {
 }
 
 fn config(at: Endpoint, confirm: Option<Confirm>) -> Config {
-    let (response, connect) = (Some(HANG_TIMEOUT), Some(HANG_TIMEOUT));
     // The longest timeout that the default TTL of a run allows.
     let confirm = confirm.map(|it| it.timeout(Duration::from_secs(3)));
-    Config {
-        endpoint: Some(at),
-        confirm,
-        confirms_writes: true,
-        response,
-        connect,
-        ..Config::default()
-    }
+    Config { confirm, confirms_writes: true, ..Config::patient(at) }
 }
 
 /// Asserts the table for an async and a blocking client. A call sends one request after the other,
@@ -96,8 +88,7 @@ fn config(at: Endpoint, confirm: Option<Confirm>) -> Config {
 fn assert_counts(proxies: &[Proxy], config: &Config) {
     for driver in [&TokioDriver::default() as &dyn Driver, &BlockingDriver] {
         // A listener would watch the leases, which no call waits for.
-        let client =
-            driver.client(&TestServer::memory(), &Config { polls: true, ..config.clone() });
+        let client = driver.connect(&Config { polls: true, ..config.clone() });
         let (client, case) = (client.expect("a client"), (driver.name(), config.confirm));
         let counted = OPERATIONS.map(|(name, _, call)| {
             let counts = (0..CALLS).map(|nth| {
@@ -146,8 +137,7 @@ fn hand_over_takes_two_round_trips_and_one_for_replicas(driver: &dyn Driver) {
     let observer = crate::patient(driver, Endpoint::Url(servers.primary().url()));
     for (confirm, expected) in [(None, 2), (Some(Confirm::replicas(1)), 3)] {
         let config = config(Endpoint::Url(proxy.url()), confirm);
-        let clients =
-            [(); 2].map(|()| driver.client(&TestServer::memory(), &config).expect("a client"));
+        let clients = [(); 2].map(|()| driver.connect(&config).expect("a client"));
         for lock in [lock("lock"), lock("fenced").fenced(), lock("permit").part(PERMIT)] {
             let (mut guard, mut counts) = (take(&*clients[1], &lock), Vec::new());
             for next in clients.iter().cycle().take(CALLS) {

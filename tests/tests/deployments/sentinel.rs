@@ -12,7 +12,7 @@ use tairlock_tests::{
     deployment::Sentinels,
     driver::{Config, Driver, LockOptions, TestClient, TestGuard, ValueOptions},
     real_time::wait_until,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{add, client_of, for_either_driver, kind, listeners, patient, take, under};
@@ -185,12 +185,11 @@ fn silent_sentinels_delay_no_call_beyond_its_timeout(driver: &dyn Driver) {
     let deployment = Sentinels::start(Server::redis7, 1).expect("sentinels");
     let endpoint = Endpoint::Sentinel(deployment.name().to_owned(), deployment.urls());
     let config = Config {
-        endpoint: Some(endpoint),
         response: Some(Duration::from_millis(200)),
         connect: Some(Duration::from_secs(20)),
-        ..Config::default()
+        ..Config::at(endpoint)
     };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&config).expect("a client");
     // On a busy machine, a reply may miss the short timeout.
     drop(take(&*client, &LockOptions::new("k").wait(10_000)));
     deployment.sentinels().iter().for_each(Server::pause);

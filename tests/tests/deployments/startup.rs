@@ -7,7 +7,6 @@ use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     driver::{Config, Driver, LockOptions, TestClient},
     real_time::wait_until,
-    test_server::TestServer,
 };
 
 use crate::{for_either_driver, kind, take};
@@ -19,11 +18,7 @@ for_either_driver!(
 );
 
 fn client(driver: &dyn Driver, url: &str, is_lazy: bool) -> Result<Box<dyn TestClient>, Error> {
-    let (url, response, connect) = (Some(url.to_owned()), Some(HANG_TIMEOUT), Some(HANG_TIMEOUT));
-    driver.client(
-        &TestServer::memory(),
-        &Config { url, is_lazy, response, connect, ..Config::default() },
-    )
+    driver.connect(&Config { is_lazy, ..Config::patient(url.to_owned()) })
 }
 
 /// Starts a primary with the password `data`, and its sentinel with the password `watch`.

@@ -189,8 +189,8 @@ fn candidate_outlasts_an_absent_replica(driver: &dyn Driver) {
     let deployment = Replicated::start(Server::redis7, 1).expect("servers");
     let proxy = Proxy::start(deployment.primary().addr()).expect("a proxy");
     let confirm = Some(Confirm::replicas(1).timeout(Duration::from_millis(100)));
-    let config = Config { url: Some(proxy.url()), confirm, ..Config::default() };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let config = Config { confirm, ..Config::at(proxy.url()) };
+    let client = driver.connect(&config).expect("a client");
     deployment.link(0).cut();
     let (sender, elected) = mpsc::channel();
     thread::spawn(move || sender.send(client.campaign(&ElectionOptions::new(name)).map(drop)));

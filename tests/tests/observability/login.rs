@@ -6,7 +6,6 @@ use tairlock_tests::{
     Proxy, Server,
     driver::{BlockingDriver, Config, Driver},
     real_time::wait_until,
-    test_server::TestServer,
 };
 
 use crate::recorder;
@@ -24,7 +23,7 @@ fn reply_that_repeats_a_new_password_is_withheld() {
         password_lifetime: Some(Duration::from_millis(200)),
         ..Config::default()
     };
-    let client = BlockingDriver.client(&TestServer::memory(), &config).expect("a client");
+    let client = BlockingDriver.connect(&config).expect("a client");
     proxy.answer("AUTH worker s3cret", b"-ERR what is s3cret\r\n");
     fs::write(&file, "s3cret").expect("a password");
 

@@ -38,8 +38,8 @@ fn options(name: &'static str) -> LockOptions {
 /// Returns a client of the server at `url`, after the recorder is installed.
 fn client_at(driver: &dyn Driver, url: String) -> Box<dyn TestClient> {
     recorder::listen();
-    let config = Config { url: Some(url), label: Some("till-7"), ..Config::default() };
-    driver.client(&TestServer::memory(), &config).expect("a client")
+    let config = Config { label: Some("till-7"), ..Config::at(url) };
+    driver.connect(&config).expect("a client")
 }
 
 /// Returns a client of `test_server`, after the recorder is installed.

@@ -11,7 +11,6 @@ use tairlock_tests::{
     deployment::TcpLink,
     driver::{Config, Driver, LockOptions, OnceOptions},
     targets::tair,
-    test_server::TestServer,
 };
 
 use crate::{for_each_driver, patient_client_at, refusal};
@@ -47,7 +46,7 @@ fn refused_client_reports_the_reason_and_later_shares_records(driver: &dyn Drive
         let (url, limit) = (Some(format!("redis://{}", link.addr())), Some(LONG_TIMEOUT));
         let config =
             Config { url, connect: limit, response: limit, is_lazy: true, ..Config::default() };
-        let client = driver.client(&TestServer::memory(), &config).expect("a client");
+        let client = driver.connect(&config).expect("a client");
         for _ in 0..3 {
             let text = refusal(&*client, &LockOptions::new("k")).to_string();
             assert!(text.contains(reply) && text.contains(remedy), "{text}");

@@ -9,7 +9,6 @@ use tairlock_tests::{
     driver::{Config, Driver, LockOptions, TestClient, TestGuards},
     proxy::{Command, Fault},
     real_time::{await_renewal, wait_until},
-    test_server::TestServer,
 };
 
 use crate::{for_each_driver, patient_client_at, take};
@@ -35,7 +34,7 @@ fn proxied(driver: &dyn Driver, rules: &str) -> (Server, Proxy, Box<dyn TestClie
     let proxy = Proxy::start(server.addr()).expect("a proxy");
     let url = Some(format!("redis://app:secret@{}/", proxy.addr()));
     let config = Config { url, polls: true, response: Some(HANG_TIMEOUT), ..Config::default() };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&config).expect("a client");
     (server, proxy, client)
 }
 

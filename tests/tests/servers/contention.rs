@@ -307,8 +307,8 @@ fn assert_polls(client: &dyn TestClient, server: &Server, proxy: &Proxy) {
 fn poll_mode_opens_no_listener(driver: &dyn Driver) {
     let server = Server::redis7().start().expect("a server");
     let proxy = Proxy::start(server.addr()).expect("a proxy");
-    let config = Config { url: Some(proxy.url()), polls: true, ..Config::default() };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let config = Config { polls: true, ..Config::at(proxy.url()) };
+    let client = driver.connect(&config).expect("a client");
     assert_polls(&*client, &server, &proxy);
     assert_eq!((proxy.count("CLIENT TRACKING"), proxy.count("PTTL")), (0, 0));
 }

@@ -8,7 +8,6 @@ use tairlock_tests::{
     real_time::wait_until,
     server::Builder,
     targets::tair,
-    test_server::TestServer,
 };
 
 use crate::{HANG_TIMEOUT, for_each_driver, patient_client_at, take};
@@ -338,7 +337,7 @@ fn detection_works_behind_a_proxy_that_closes_connections(driver: &dyn Driver) {
         }
         let (url, connect) = (Some(proxy.url()), Some(HANG_TIMEOUT));
         let config = Config { url, connect, ..Config::default() };
-        let client = driver.client(&TestServer::memory(), &config).expect("a client");
+        let client = driver.connect(&config).expect("a client");
         let opened = proxy.accepted();
         assert!(opened <= 5, "{opened} connections");
         assert_sends(&*client, &proxy, SCRIPTS);
@@ -355,8 +354,8 @@ fn command_set_is_used_without_probes(driver: &dyn Driver) {
         (tair(Server::redis7()), CommandSet::Tair, TAIR),
     ] {
         let (_server, proxy) = behind_proxy(server);
-        let config = Config { url: Some(proxy.url()), command_set, ..Config::default() };
-        let client = driver.client(&TestServer::memory(), &config).expect("a client");
+        let config = Config { command_set, ..Config::at(proxy.url()) };
+        let client = driver.connect(&config).expect("a client");
         assert_eq!(proxy.texts(), ["PING"], "{command_set:?}");
         assert_sends(&*client, &proxy, expected);
     }

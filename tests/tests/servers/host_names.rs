@@ -18,7 +18,7 @@ use tairlock_tests::{
     deployment::{Cluster, Sentinels, TcpLink},
     driver::{Config, Driver, LockOptions, TestClient},
     real_time::{await_renewal, wait_until},
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{for_each_driver, patient_client_at, refusal, take};
@@ -75,7 +75,7 @@ fn client_moves_on_from_dead_addresses_and_replicas(driver: &dyn Driver) {
     let addresses = vec![closing.addr(), replica.addr(), primary.addr()];
     let url = Some(url_of(&format!("headless{}", primary.port()), move || addresses.clone()));
     let config = Config { url, is_lazy: true, ..Config::default() };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&config).expect("a client");
     assert!(is_granted_by(&*client, &primary, "k"));
 }
 
@@ -99,7 +99,7 @@ fn slow_look_up_is_named_and_serves_the_next_attempt(driver: &dyn Driver) {
         vec![address]
     }));
     let config = Config { url, is_lazy: true, ..Config::default() };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&config).expect("a client");
     wait_until("an error names the look-up", || {
         refusal(&*client, &LockOptions::new("k")).to_string().contains("the look-up of the name")
     });
@@ -121,9 +121,8 @@ fn slow_look_up_of_a_sentinel_or_a_node_is_named_and_outlasted(driver: &dyn Driv
             _ = answered.lock().expect("no panic").recv();
             vec![address]
         });
-        let config =
-            Config { endpoint: Some(endpoint(vec![url])), is_lazy: true, ..Config::default() };
-        let client = driver.client(&TestServer::memory(), &config).expect("a client");
+        let config = Config { is_lazy: true, ..Config::at(endpoint(vec![url])) };
+        let client = driver.connect(&config).expect("a client");
         wait_until("an error names the look-up", || {
             let error = refusal(&*client, &LockOptions::new("k")).to_string();
             error.contains(&format!("the look-up of the name {name}.test"))

@@ -23,7 +23,6 @@ use tairlock_tests::{
     real_time::wait_until,
     server::Twemproxy,
     targets::tair,
-    test_server::TestServer,
 };
 
 use crate::{
@@ -115,9 +114,7 @@ fn contenders_take_turns_behind_tairs_proxy(driver: &dyn Driver) {
     let is_held = AtomicBool::new(false);
     let contend = |fence: bool| {
         // A reply that came too late on a busy machine would leave the outcome of a release unknown.
-        let config =
-            Config { url: Some(hosted.url()), response: Some(HANG_TIMEOUT), ..Config::default() };
-        let client = driver.client(&TestServer::memory(), &config).expect("a client");
+        let client = driver.connect(&Config::patient(hosted.url())).expect("a client");
         let options = LockOptions { fence, ..LockOptions::new("k").ttl(60_000).wait(100_000) };
         let counter = client.value(&ValueOptions::new("counter"));
         for _ in 0..10 {
@@ -177,12 +174,8 @@ fn permits_work_and_confirm_is_refused_on_tair(driver: &dyn Driver) {
 fn no_result_rests_on_a_replica(driver: &dyn Driver) {
     let hosted = Hosted::tair_splitting();
     // Without `SET NX GET`, as on Tair's engines before 7.0.
-    let config =
-        Config { url: Some(hosted.url()), command_set: CommandSet::Tair, ..Config::default() };
-    let clients = [
-        client_at(driver, hosted.url()),
-        driver.client(&TestServer::memory(), &config).expect("a client"),
-    ];
+    let config = Config { command_set: CommandSet::Tair, ..Config::at(hosted.url()) };
+    let clients = [client_at(driver, hosted.url()), driver.connect(&config).expect("a client")];
     let [one, other] = clients.each_ref().map(|client| client.value(&ValueOptions::new("stock")));
     for (client, value) in clients.iter().zip([&one, &other]).cycle().take(10) {
         let guard = take(&**client, &LockOptions::new("k"));
@@ -285,10 +278,9 @@ fn write_succeeds_after_an_idle_disconnect(driver: &dyn Driver) {
 fn leader_has_its_term_behind_twemproxy() {
     let shards = [(); 2].map(|()| Server::redis7().start().expect("a server"));
     let proxy = Twemproxy::start(shards.into()).expect("twemproxy");
-    let config =
-        Config { url: Some(proxy.url()), connect: Some(HANG_TIMEOUT), ..Config::default() };
+    let config = Config { connect: Some(HANG_TIMEOUT), ..Config::at(proxy.url()) };
     let driver = tairlock_tests::driver::BlockingDriver;
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&config).expect("a client");
     for number in 0..20 {
         let election = ElectionOptions::new(format!("e{number}"));
         let term = client.campaign(&election).expect("the only candidate");
@@ -303,10 +295,8 @@ fn release_serves_the_queue_behind_twemproxy(driver: &dyn Driver) {
     let mut clis = shards.each_ref().map(Server::cli);
     let proxy = Twemproxy::start(shards.into()).expect("twemproxy");
     for command_set in [CommandSet::Detect, CommandSet::Scripts] {
-        let (url, time) = (Some(proxy.url()), Some(HANG_TIMEOUT));
-        let config =
-            Config { url, connect: time, response: time, command_set, ..Config::default() };
-        let client = driver.client(&TestServer::memory(), &config).expect("a client");
+        let config = Config { command_set, ..Config::patient(proxy.url()) };
+        let client = driver.connect(&config).expect("a client");
         for number in 0..8 {
             let name = format!("{command_set:?}{number}");
             let guard = take(&*client, &LockOptions::new(&name));

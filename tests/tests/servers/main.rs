@@ -55,7 +55,6 @@ use tairlock_tests::{
     HANG_TIMEOUT, LONG_TIMEOUT,
     driver::{Config, Driver, LockOptions, TestClient, TestGuard},
     for_each_driver,
-    test_server::TestServer,
 };
 
 /// A client of the server at `url`, with the default timeouts.
@@ -66,23 +65,21 @@ fn client_at(driver: &dyn Driver, url: impl Into<String>) -> Box<dyn TestClient>
 /// A client with long timeouts, for a test in which no reply is lost.
 fn patient_client_at(driver: &dyn Driver, url: impl Into<String>) -> Box<dyn TestClient> {
     let limit = Some(LONG_TIMEOUT);
-    let config =
-        Config { url: Some(url.into()), connect: limit, response: limit, ..Config::default() };
-    driver.client(&TestServer::memory(), &config).expect("a client")
+    let config = Config { connect: limit, response: limit, ..Config::at(url.into()) };
+    driver.connect(&config).expect("a client")
 }
 
 /// A client that opens no listener. So no command watches its leases.
 fn polling_client_at(driver: &dyn Driver, url: String) -> Box<dyn TestClient> {
-    let config = Config { url: Some(url), polls: true, ..Config::default() };
-    driver.client(&TestServer::memory(), &config).expect("a client")
+    let config = Config { polls: true, ..Config::at(url) };
+    driver.connect(&config).expect("a client")
 }
 
 fn try_client_at(
     driver: &dyn Driver,
     url: impl Into<String>,
 ) -> Result<Box<dyn TestClient>, Error> {
-    let config = Config { url: Some(url.into()), ..Config::default() };
-    driver.client(&TestServer::memory(), &config)
+    driver.connect(&Config::at(url.into()))
 }
 
 /// Takes a lock that is free.

@@ -7,7 +7,6 @@ use tairlock_tests::{
     driver::{Config, Driver, OnceOptions, TestClient, ValueOptions},
     proxy::Profile,
     targets::tair,
-    test_server::TestServer,
 };
 
 use crate::{
@@ -29,7 +28,7 @@ pub(crate) fn client_with(
 ) -> Box<dyn TestClient> {
     let (url, limit) = (Some(server.url()), Some(LONG_TIMEOUT));
     let config = Config { url, command_set, connect: limit, response: limit, ..Config::default() };
-    driver.client(&TestServer::memory(), &config).expect("a client")
+    driver.connect(&config).expect("a client")
 }
 
 fn type_of(server: &Server, key: &str) -> String {

@@ -10,7 +10,6 @@ use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     driver::{Config, Driver, LockOptions},
     real_time::{await_renewal, wait_until},
-    test_server::TestServer,
 };
 
 use crate::{client_at, for_each_driver, take, try_client_at};
@@ -27,9 +26,7 @@ for_each_driver!(
 fn many_dropped_guards_are_all_released(driver: &dyn Driver) {
     const DROPPED: usize = 1_000;
     let server = Server::redis7().start().expect("a server");
-    let config =
-        Config { url: Some(server.url()), response: Some(HANG_TIMEOUT), ..Config::default() };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&Config::patient(server.url())).expect("a client");
     let hold = |name: &str, count: usize| -> Vec<_> {
         // Beyond the end of the test: a key is gone because it was released.
         let options = |nth| LockOptions::new(format!("{name}{nth}")).ttl(600_000);
@@ -51,7 +48,7 @@ fn callers_of_a_silent_server_do_not_queue(driver: &dyn Driver) {
     let server = Server::redis7().start().expect("a server");
     let (url, response) = (Some(server.url()), Some(Duration::from_millis(200)));
     let config = Config { url, response, ..Config::default() };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&config).expect("a client");
     drop(take(&*client, &LockOptions::new("warm").wait(30_000)));
     server.pause();
     let began = Instant::now();
@@ -94,9 +91,7 @@ fn silent_server_is_not_reported_as_a_small_pool() {
 
 fn operations_survive_a_connection_that_died_idle(driver: &dyn Driver) {
     let server = Server::redis7().start().expect("a server");
-    let config =
-        Config { url: Some(server.url()), response: Some(HANG_TIMEOUT), ..Config::default() };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&Config::patient(server.url())).expect("a client");
     let options = LockOptions::new("k").ttl(60_000);
     let kill = || {
         let mut kill = redis::cmd("CLIENT");

@@ -11,7 +11,6 @@ use tairlock_tests::{
     Proxy, Server,
     driver::{Config, Driver, LockOptions},
     proxy::Command,
-    test_server::TestServer,
 };
 
 use crate::{HANG_TIMEOUT, for_each_driver, take};
@@ -28,10 +27,7 @@ fn two_thousand_leases_renew_in_few_batches(driver: &dyn Driver) {
     let server = Server::redis7().start().expect("a server");
     let proxy = Proxy::start(server.addr()).expect("a proxy");
     // `close` waits for two response timeouts.
-    let response = Some(HANG_TIMEOUT);
-    let config =
-        Config { url: Some(proxy.url()), response, connect: response, ..Config::default() };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&Config::patient(proxy.url())).expect("a client");
     // This release opens the background's connection. A renewal that waits long for it would use the callers'.
     drop(take(&*client, &LockOptions::new("warm")));
     let guards: Vec<_> = (0..LEASES)

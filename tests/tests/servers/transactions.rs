@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use tairlock::{BackendError, BackendErrorKind, ConfigError, Error};
 use tairlock_tests::{
-    HANG_TIMEOUT, Proxy, Server,
+    Proxy, Server,
     driver::{Config, Driver, LockOptions, OnceOptions, TestClient, ValueOptions},
     proxy::Fault,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{
@@ -44,9 +44,8 @@ fn elsewhere(call: impl FnOnce() + Send) {
 
 /// A client whose replies are never late, however busy the machine is.
 fn patient_client(driver: &dyn Driver, url: String) -> Box<dyn TestClient> {
-    let response = Some(HANG_TIMEOUT);
-    let config = Config { url: Some(url), polls: true, response, ..Config::default() };
-    driver.client(&TestServer::memory(), &config).expect("a client")
+    let config = Config { polls: true, ..Config::patient(url) };
+    driver.connect(&config).expect("a client")
 }
 
 fn update_is_two_commands_and_a_stored_result_one(driver: &dyn Driver) {
@@ -172,7 +171,7 @@ fn refused_command_changes_no_value(driver: &dyn Driver) {
 fn lease_of_a_quorum_is_no_guard(driver: &dyn Driver) {
     let servers = [(); 3].map(|()| Server::redis7().start().expect("a server"));
     let endpoint = Some(Endpoint::Quorum(servers.iter().map(Server::url).collect()));
-    let quorum = driver.client(&TestServer::memory(), &Config { endpoint, ..Config::default() });
+    let quorum = driver.connect(&Config { endpoint, ..Config::default() });
     let guard = take(&*quorum.expect("a client"), &LockOptions::new("lock").wait(60_000));
     let client = client_at(driver, servers[0].url());
     let refused = client.update_values(&both(), Some(guard.lease()), &mut add_one_to_each);

@@ -21,7 +21,7 @@ use tairlock_tests::{
     driver::{self, Config, Driver, ElectionOptions, LockOptions, Part, TestClient, TestGuard},
     exchange::send,
     real_time,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{client_at, take};
@@ -108,18 +108,17 @@ impl Setting<'_> {
     }
 
     fn client_of(&self, label: &'static str, endpoint: Endpoint) -> Box<dyn TestClient> {
-        self.driver.client(&TestServer::memory(), &self.config(label, endpoint)).expect("a client")
+        self.driver.connect(&self.config(label, endpoint)).expect("a client")
     }
 
     fn config(&self, label: &'static str, endpoint: Endpoint) -> Config {
         Config {
             prefix: self.name.clone().into(),
             label: Some(label),
-            endpoint: Some(endpoint),
             polls: self.polls,
             connect: Some(TIMEOUT),
             response: Some(TIMEOUT),
-            ..Config::default()
+            ..Config::at(endpoint)
         }
     }
 
@@ -333,7 +332,7 @@ fn waiter_that_is_gone_does_not_block_the_next() {
         // After a lost reply, `close` takes as long as the timeout of a reply.
         let config =
             Config { response: None, ..setting.config("absent", Endpoint::Url(proxy.url())) };
-        let absent = setting.driver.client(&TestServer::memory(), &config).expect("a client");
+        let absent = setting.driver.connect(&config).expect("a client");
         let guard = take(&*holder, &lasting(part));
         thread::scope(|scope| {
             scope.spawn(|| drop(absent.acquire(&lasting(part))));

@@ -15,7 +15,6 @@ use tairlock_tests::{
     real_time::wait_until,
     server::Builder,
     targets,
-    test_server::TestServer,
 };
 
 use crate::{
@@ -416,7 +415,7 @@ fn ten_megabyte_value_is_stored(driver: &dyn Driver) {
         let server = server.start().expect("a server");
         let (url, response) = (Some(server.url()), Some(HANG_TIMEOUT));
         let config = Config { url, response, ..Config::default() };
-        let client = driver.client(&TestServer::memory(), &config).expect("a client");
+        let client = driver.connect(&config).expect("a client");
         let value = client.value(&ValueOptions::new("k"));
         let large: Vec<u8> = (0..10 << 20).map(|n: u32| (n % 251) as u8).collect();
         let version = value.create(&large).expect("create");

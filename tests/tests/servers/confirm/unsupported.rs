@@ -87,8 +87,8 @@ fn invalid_confirm_is_refused(driver: &dyn Driver) {
     }
     assert_eq!(proxy.count("SET k"), 0, "{:?}", proxy.texts());
     // Of a client, as soon as it is built.
-    let config = Config { confirm: Some(no_replica), url: Some(proxy.url()), ..Config::default() };
-    let error = driver.client(&TestServer::memory(), &config).map(drop).expect_err("refused");
+    let config = Config { confirm: Some(no_replica), ..Config::at(proxy.url()) };
+    let error = driver.connect(&config).map(drop).expect_err("refused");
     assert!(matches!(error, Error::Config(ConfigError::ConfirmZeroReplicas)), "{error}");
 }
 
@@ -96,7 +96,7 @@ fn lock_option_overrides_client_confirm(driver: &dyn Driver) {
     let server = Server::redis7().start().expect("a server");
     let url = Some(server.url());
     let config = Config { confirm: Some(by_one()), url, ..Config::default() };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&config).expect("a client");
     // There are no replicas.
     let error = refusal(&*client, &LockOptions::new("k"));
     assert!(matches!(error, Error::NotReplicated { acked: 0, required: 1, .. }), "{error}");

@@ -8,7 +8,6 @@ use tairlock_tests::{
     driver::{Config, Driver},
     for_each_driver,
     proxy::Fault,
-    test_server::TestServer,
 };
 
 use super::{connect, error_reply, lock, patient};
@@ -68,7 +67,7 @@ fn hanging_callback_delays_no_reconnect(driver: &dyn Driver) {
         let (url, password_file, connect) = (Some(proxy.url()), Some(file.clone()), Some(hour));
         let config =
             Config { url, password_file, password_lifetime, response, connect, ..patient() };
-        let client = driver.client(&TestServer::memory(), &config).expect("a client");
+        let client = driver.connect(&config).expect("a client");
         // A named pipe keeps the callback waiting until the test writes to it.
         fs::remove_file(&file).expect("the file");
         assert!(Command::new("mkfifo").arg(&file).status().expect("mkfifo").success());

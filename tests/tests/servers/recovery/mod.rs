@@ -12,7 +12,6 @@ use tairlock::Error;
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     driver::{Config, Driver, LockOptions, TestClient},
-    test_server::TestServer,
 };
 
 fn server() -> Server {
@@ -32,7 +31,7 @@ fn patient() -> Config {
 }
 
 fn connect(driver: &dyn Driver, url: String) -> Result<Box<dyn TestClient>, Error> {
-    driver.client(&TestServer::memory(), &Config { url: Some(url), ..patient() })
+    driver.connect(&Config { url: Some(url), ..patient() })
 }
 
 fn lock(key: &str) -> LockOptions {

@@ -7,7 +7,6 @@ use tairlock_tests::{
     driver::{Config, Driver, TestClient},
     for_each_driver,
     real_time::wait_until,
-    test_server::TestServer,
 };
 
 use super::{error_reply, lock, patient, proxied};
@@ -36,7 +35,7 @@ fn assert_two_rollbacks(driver: &dyn Driver, acquire: fn(&dyn TestClient) -> Res
         is_lazy: true,
         ..patient()
     };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&config).expect("a client");
     proxy.answer("SET a", &error_reply("ERR the proxy gave up"));
     let error = acquire(&*client).expect_err("an unknown error");
     assert!(error.backend_error().is_some_and(|it| it.is_ambiguous()), "{error}");

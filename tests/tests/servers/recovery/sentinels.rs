@@ -9,7 +9,7 @@ use tairlock_tests::{
     driver::{Config, Driver, TestClient},
     for_each_driver,
     real_time::wait_until,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use super::{lock, patient, server};
@@ -31,10 +31,7 @@ fn under(
     limit: Duration,
 ) -> Result<Box<dyn TestClient>, Error> {
     let at = Endpoint::Sentinel("main".into(), sentinels.iter().map(Proxy::url).collect());
-    driver.client(
-        &TestServer::memory(),
-        &Config { endpoint: Some(at), connect: Some(limit), ..patient() },
-    )
+    driver.connect(&Config { endpoint: Some(at), connect: Some(limit), ..patient() })
 }
 
 /// Puts `sentinel` behind `address`, and waits until the client has had a second to act on its answer.

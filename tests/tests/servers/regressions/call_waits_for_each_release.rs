@@ -6,7 +6,7 @@ use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     driver::{BlockingDriver, Config, Driver, LockOptions, Part, TestClient},
     proxy::Fault,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{commands::round_trips, for_each_driver, take};
@@ -22,7 +22,7 @@ fn proxied(driver: &dyn Driver, response: Duration) -> (Server, Proxy, Box<dyn T
     let proxy = Proxy::start(server.addr()).expect("a proxy");
     let endpoint = Some(Endpoint::Url(proxy.url()));
     let config = Config { endpoint, polls: true, response: Some(response), ..Config::default() };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&config).expect("a client");
     _ = take(&*client, &lock("warm")).release().expect("a release");
     (server, proxy, client)
 }

@@ -6,7 +6,7 @@ use tairlock::{BackendError, BackendErrorKind};
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     driver::{Config, Driver, LockOptions},
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{for_each_driver, take};
@@ -18,12 +18,11 @@ fn extension_behind_a_renewal_keeps_its_timeout(driver: &dyn Driver) {
     let proxy = Proxy::start(server.addr()).expect("a proxy");
     let timeout = 2_000;
     let config = Config {
-        endpoint: Some(Endpoint::Url(proxy.url())),
         polls: true,
         response: Some(Duration::from_millis(timeout)),
-        ..Config::default()
+        ..Config::at(Endpoint::Url(proxy.url()))
     };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&config).expect("a client");
     let guard = take(&*client, &LockOptions::new("k").ttl(4 * timeout));
     // The server knows the script afterwards.
     guard.extend(Duration::from_millis(4 * timeout)).expect("an extension");

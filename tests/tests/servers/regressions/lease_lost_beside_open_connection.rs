@@ -9,7 +9,7 @@ use tairlock_tests::{
     driver::{BlockingDriver, Config, Driver, LockOptions, TestClient},
     proxy::Fault,
     real_time::await_renewal,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{confirm::pair, for_each_driver, take};
@@ -31,14 +31,8 @@ fn proxied() -> (Server, Proxy) {
 /// Returns a client whose timeouts are those of its leases. A reply that is late closes a connection for good here.
 pub(super) fn patient_client(driver: &dyn Driver, at: Endpoint) -> Box<dyn TestClient> {
     let limit = Some(Duration::from_secs(10));
-    let config = Config {
-        endpoint: Some(at),
-        polls: true,
-        connect: limit,
-        response: limit,
-        ..Config::default()
-    };
-    driver.client(&TestServer::memory(), &config).expect("a client")
+    let config = Config { polls: true, connect: limit, response: limit, ..Config::at(at) };
+    driver.connect(&config).expect("a client")
 }
 
 fn lock(key: &str) -> LockOptions {

@@ -7,7 +7,6 @@ use tairlock::CommandSet;
 use tairlock_tests::{
     Proxy, Server,
     driver::{Config, Driver, LockOptions},
-    test_server::TestServer,
 };
 
 use crate::{for_each_driver, patient_client_at, take};
@@ -49,7 +48,7 @@ fn redis_gets_no_conditional_set_whatever_the_client_assumes(driver: &dyn Driver
     for command_set in [CommandSet::Detect, CommandSet::Redis, CommandSet::Valkey] {
         let url = Some(format!("redis://worker:secret@{}/", proxy.addr()));
         let config = Config { url, command_set, ..Config::default() };
-        let client = driver.client(&TestServer::memory(), &config).expect("a client");
+        let client = driver.connect(&config).expect("a client");
         let guard = take(&*client, &LockOptions::new(format!("{command_set:?}")).ttl(60_000));
         let error = guard.extend(HOUR).expect_err("no safe command");
         assert!(error.to_string().contains("grant the user EVALSHA"), "{error}");

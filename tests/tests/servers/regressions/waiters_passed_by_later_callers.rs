@@ -10,11 +10,10 @@ use tairlock_core::{
     op::{EnterMode, Op, QueueEntry},
 };
 use tairlock_tests::{
-    HANG_TIMEOUT, Proxy, Server,
+    Proxy, Server,
     driver::{Config, Driver, LockOptions, TestClient},
     exchange::send,
     for_each_driver,
-    test_server::TestServer,
 };
 
 for_each_driver!(release_of_a_try_never_frees_a_lock_with_a_waiter, try_follows_its_clients_drop);
@@ -29,9 +28,7 @@ fn entry(token: &Token) -> QueueEntry {
 
 fn distant_client(driver: &dyn Driver, server: &Server) -> (Proxy, Box<dyn TestClient>) {
     let proxy = Proxy::start(server.addr()).expect("a proxy");
-    let config =
-        Config { url: Some(proxy.url()), response: Some(HANG_TIMEOUT), ..Config::default() };
-    let client = driver.client(&TestServer::memory(), &config).expect("a client");
+    let client = driver.connect(&Config::patient(proxy.url())).expect("a client");
     proxy.delay(Duration::from_millis(15));
     (proxy, client)
 }

@@ -14,10 +14,7 @@ use std::{
 
 use tairlock::Confirm;
 use tairlock_offline::random::Random;
-use tairlock_tests::{
-    driver::{BlockingDriver, Config, Driver, SmolDriver, TestClient, TokioDriver},
-    test_server::TestServer,
-};
+use tairlock_tests::driver::{BlockingDriver, Config, Driver, SmolDriver, TestClient, TokioDriver};
 
 use self::caller::Caller;
 pub(crate) use self::planted::Planted;
@@ -107,16 +104,15 @@ fn random_of(job: &Job, caller: usize) -> Random {
 pub(crate) fn connect(job: &Job, driver: &dyn Driver) -> Box<dyn TestClient> {
     let confirm = job.confirm.then(|| Confirm::replicas(1).timeout(CONFIRM_TIMEOUT));
     let config = Config {
-        endpoint: Some(job.address.endpoint()),
         response: Some(RESPONSE_TIMEOUT),
         connect: Some(RESPONSE_TIMEOUT),
         confirm,
         password_file: Some(job.folder.join(crate::servers::PASSWORD_FILE)),
-        ..Config::default()
+        ..Config::at(job.address.endpoint())
     };
     let began = Instant::now();
     loop {
-        match driver.client(&TestServer::memory(), &config) {
+        match driver.connect(&config) {
             Ok(client) => return client,
             Err(error) => {
                 assert!(error.is_transient() && began.elapsed() < MAX_TTL * 20, "{error}");
