@@ -18,13 +18,6 @@ pub(crate) fn has_empty_value(key: &[u8]) -> bool {
     key.windows(EMPTY.len()).any(|part| part == EMPTY.as_bytes())
 }
 
-/// Returns the text that [`KeyBuilder::value`] has written as `encoded`.
-#[must_use]
-pub fn decode_value(encoded: &str) -> String {
-    let encoded = if encoded == EMPTY { "" } else { encoded };
-    percent_decode_str(encoded).decode_utf8_lossy().into_owned()
-}
-
 /// A value in a key: everything that is [`Display`].
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be a value in a key",
@@ -95,6 +88,25 @@ impl KeyBuilder {
     pub fn finish(self) -> Vec<u8> {
         self.0
     }
+
+    /// Returns the text that [`value`](Self::value), or `{x}` in an attribute's key, has written
+    /// as `encoded`.
+    ///
+    /// Split the key at its fixed text first, and then decode each value, because a decoded value
+    /// may contain a colon. Do not decode what [`raw`](Self::raw), `{x:raw}` or `format!` has
+    /// written. A `%` that begins no escape stays, and bytes that are not UTF-8 become U+FFFD.
+    ///
+    /// ```
+    /// # use tairlock_core::key::builder::KeyBuilder;
+    /// let key = "order:acme:urn%3A7"; // from `key = "order:{tenant}:{id}"`
+    /// let values: Vec<_> = key.split(':').skip(1).map(KeyBuilder::decode_value).collect();
+    /// assert_eq!(values, ["acme", "urn:7"]);
+    /// ```
+    #[must_use]
+    pub fn decode_value(encoded: &str) -> String {
+        let encoded = if encoded == EMPTY { "" } else { encoded };
+        percent_decode_str(encoded).decode_utf8_lossy().into_owned()
+    }
 }
 
 impl AsRef<[u8]> for KeyBuilder {
@@ -157,6 +169,16 @@ mod tests {
         assert_eq!(pair("größe", "日本"), "t:größe:日本");
         let raw = KeyBuilder::new().literal("t:").raw("a:b").finish();
         assert_eq!(raw, b"t:a:b");
+    }
+
+    #[test]
+    fn decoded_values_are_the_original_ones() {
+        for value in ["", "a", "urn:uuid:42", "%_", "%3A", "%", "{x}", "a+b c", "\0\n", "日:本"] {
+            let key = pair(value, value);
+            let parts: Vec<_> = key.split(':').map(KeyBuilder::decode_value).collect();
+            assert_eq!(parts, ["t", value, value]);
+        }
+        assert_eq!(KeyBuilder::decode_value("5%, %FF"), "5%, \u{FFFD}");
     }
 
     #[test]

@@ -6,7 +6,6 @@ pub use tairlock_core::{
         Admitted, LockedRecord, RecordCall,
         listing::{Listed, Read, RecordScan, Wanted},
     },
-    key::builder::decode_value,
     macro_support::run_once::{run_or_else, run_outcome},
     once::Rerun,
     scope::effects::begin_work,

@@ -20,7 +20,8 @@ impl<T> UnknownRun<T> {
 
     /// Returns the key of the work as [`Client::once`] takes it, without the client's prefix.
     ///
-    /// The values that an attribute has inserted into it are [encoded](crate::KeyBuilder).
+    /// The values that an attribute has inserted into it are encoded, so
+    /// [decode them](crate::KeyBuilder::decode_value) before you use them as ids.
     #[must_use]
     pub fn key(&self) -> &[u8] {
         &self.listed.key

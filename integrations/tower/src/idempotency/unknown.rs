@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tairlock::{
-    __private::{Listed, decode_value, report},
-    Error,
+    __private::{Listed, report},
+    Error, KeyBuilder,
 };
 
 use super::{config::Idempotency, record::StoredResponse, status::RequestRun};
@@ -26,8 +26,10 @@ impl UnknownRequest {
         let name = String::from_utf8_lossy(&listed.key[KEY_START.len()..]);
         // A colon within a scope or a key is encoded, so this one is the separator.
         let (scope, key) = match name.split_once(':') {
-            Some((scope, key)) => (Some(decode_value(scope)), decode_value(key)),
-            None => (None, decode_value(&name)),
+            Some((scope, key)) => {
+                (Some(KeyBuilder::decode_value(scope)), KeyBuilder::decode_value(key))
+            }
+            None => (None, KeyBuilder::decode_value(&name)),
         };
         Self { idempotency, scope, key, listed }
     }
