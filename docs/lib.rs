@@ -1,4 +1,4 @@
-//! The code blocks of the README, of the book and of the attributes' pages, as documentation tests.
+//! The code blocks of the READMEs, of the book and of the attributes' pages, as documentation tests.
 //!
 //! The blocks in `tutorial/` form one project, which `tests/packages` builds, tests and deploys.
 //! A block that is marked `rs` is an excerpt of a test, with which `cargo tidy` compares it.
@@ -8,6 +8,30 @@
 
 #[doc = include_str!("../README.md")]
 mod readme {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../tairlock/README.md")]
+mod readme_tairlock {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../tairlock-sync/README.md")]
+mod readme_tairlock_sync {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../tairlock-macros/README.md")]
+mod readme_tairlock_macros {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../integrations/axum/README.md")]
+mod readme_axum {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../integrations/actix/README.md")]
+mod readme_actix {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../integrations/tower/README.md")]
+mod readme_tower {}
 
 #[cfg(doctest)]
 #[doc = include_str!("../tairlock-macros/src/docs/distributed_lock.md")]

@@ -57,3 +57,7 @@ pub use token::{
     permits::{LockKind, Permits},
 };
 pub use value::{Codec, DefaultCodec, Expiry, FencedSnapshot, Snapshot};
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+mod readme {}

@@ -15,7 +15,7 @@
 //! | admit a few callers at a time | [`Client::semaphore`] | [`Semaphore`] | the same, with `permits` |
 //! | change a stored value atomically | [`Client::versioned`] | [`Versioned`] | `#[optimistic_retry]` |
 //! | change several values atomically | [`Values::new`] | [`Values`] | the same, with `keys` |
-//! | do work at most once, such as a payment | [`Client::once`] | [`Once`] | `#[run_once]` |
+//! | do work at most once, such as a daily report | [`Client::once`] | [`Once`] | `#[run_once]` |
 //! | run endless work on one instance | [`Client::election`] | [`Election`] | |
 //! | reject the write of a former holder | [`Client::fenced`] | [`Fenced`] | |
 //! | hand a lock to another process | [`LockGuard::detach`] | [`DetachedLease`] | |
@@ -29,13 +29,13 @@
 //! use tairlock_sync::{Client, distributed_lock};
 //!
 //! #[distributed_lock(key = "order:{order_id}", ttl = 5)]
-//! fn settle(order_id: u64) -> Result<u64, tairlock_sync::Error> {
+//! fn edit_order(order_id: u64) -> Result<u64, tairlock_sync::Error> {
 //!     Ok(order_id) // one caller per order at a time, across all instances
 //! }
 //!
-//! fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! fn main() -> anyhow::Result<()> {
 //!     tairlock_sync::set_default(Client::in_memory())?; // or Client::connect("redis://…")?
-//!     assert_eq!(settle(42)?, 42);
+//!     assert_eq!(edit_order(42)?, 42);
 //!     Ok(())
 //! }
 //! ```
@@ -69,11 +69,11 @@
 //! use tairlock_sync::{Client, optimistic_retry};
 //!
 //! #[optimistic_retry(key = "stock:{sku}", default = 10)]
-//! fn reserve(#[value] left: &mut u32, sku: &str, quantity: u32) -> Result<u32, Box<dyn std::error::Error>> {
-//!     *left = left.checked_sub(quantity).ok_or("sold out")?; // retried on a fresh copy if another client was faster
+//! fn reserve(#[value] left: &mut u32, sku: &str, quantity: u32) -> anyhow::Result<u32> {
+//!     *left = left.checked_sub(quantity).ok_or_else(|| anyhow::anyhow!("sold out"))?;
 //!     Ok(*left)
 //! }
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # fn main() -> anyhow::Result<()> {
 //! # tairlock_sync::set_default(Client::in_memory())?;
 //! assert_eq!(reserve("sku-1", 3)?, 7);
 //! # Ok(()) }
@@ -82,12 +82,12 @@
 //! The same update without the attribute:
 //!
 //! ```
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # fn main() -> anyhow::Result<()> {
 //! # let client = tairlock_sync::Client::in_memory();
 //! let stock = client.versioned::<u32>("stock:sku-1").default(10); // JSON; .text() .bytes() .integer()
 //! let left = stock.update(|left| {
-//!     *left = left.checked_sub(3).ok_or("sold out")?; // retried on a fresh copy if another client was faster
-//!     Ok::<_, Box<dyn std::error::Error>>(*left)
+//!     *left = left.checked_sub(3).ok_or_else(|| anyhow::anyhow!("sold out"))?;
+//!     anyhow::Ok(*left)
 //! })?;
 //! assert_eq!(left, 7);
 //! # Ok(()) }
@@ -95,22 +95,28 @@
 //!
 //! # Work that runs once
 //!
-//! `#[run_once]` and [`Client::once`] are for work that must not be repeated, such as a payment. The first call runs the
-//! body, and retries get its stored result. An `Err` lets the next caller try again, and after a crash callers get
+//! `#[run_once]` and [`Client::once`] are for work that must not be repeated. The first call runs the
+//! body, and retries get its stored result. An `Err` lets the next caller try again, unless the body has called
+//! [`mark_unknown`](OnceAttempt::mark_unknown). After such an error, and after a crash, callers get
 //! [`Error::OutcomeUnknown`].
 //!
 //! ```
-//! use tairlock_sync::{Error, run_once};
+//! use tairlock_sync::run_once;
 //!
-//! #[run_once(key = "payment:{order}", keep = "7d")]
-//! fn pay(order: u64) -> Result<String, Error> {
-//!     Ok(format!("receipt {order}"))
+//! #[run_once(key = "report:{day}", keep = "7d", attempt = attempt)]
+//! fn send_report(day: u32) -> anyhow::Result<()> {
+//!     attempt.mark_unknown(); // From here on, an error may hide a mail that was sent.
+//!     send_mail(day)
 //! }
-//! # fn main() -> Result<(), Error> {
+//! # fn send_mail(_: u32) -> anyhow::Result<()> { Ok(()) }
+//! # fn main() -> anyhow::Result<()> {
 //! # tairlock_sync::set_default(tairlock_sync::Client::in_memory())?;
-//! assert_eq!(pay(7)?, pay(7)?); // the body runs once
+//! send_report(7)?;
+//! send_report(7)?; // sends nothing
 //! # Ok(()) }
 //! ```
+//!
+//! A payment needs more than this, so copy the recipe in `docs/tutorial/payment.md`.
 //!
 //! # Threads and connections
 //!

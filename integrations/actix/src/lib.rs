@@ -2,22 +2,26 @@
 //!
 //! - To keep requests from overlapping, put `#[distributed_lock]` on the handler, above or below the route's attribute.
 //!   The extractor [`Locked`] does the same, with a key from your [`LockKey`] type and the client from `app_data`.
-//! - To do work at most once if your own data identifies it, such as the payment of an order, let the handler
+//! - To do work at most once if your own data identifies it, such as the confirmation mail of an order, let the handler
 //!   call a function with `#[run_once]` and `on_cancel = finish`.
 //! - To deduplicate requests by their `Idempotency-Key`, add [`IdempotencyMiddleware`] to an application, a scope or a resource.
 //!
 //! ```
-//! use actix_web::{App, HttpServer, post, web};
+//! use actix_web::{App, HttpMessage, HttpServer, post, web};
 //! use tairlock::{Client, KeyBuilder, distributed_lock};
 //! use tairlock_actix::{
 //!     Idempotency, IdempotencyMiddleware, InvalidLockKey, LockKey, LockRejection, Locked, RequestHead,
 //! };
 //!
+//! // Your authentication inserts this into the request's extensions, in a middleware further out.
+//! #[derive(Clone)]
+//! struct Account(String);
+//!
 //! // The attribute: the key is made of the extractors' values.
-//! #[post("/orders/{id}/settle")]
+//! #[post("/orders/{id}/edit")]
 //! #[distributed_lock(key = "order:{id}", using = locks, ttl = 5, on_cancel = finish)]
-//! async fn settle(locks: web::Data<Client>, id: web::Path<u64>) -> Result<String, LockRejection> {
-//!     Ok(format!("order {id} is settled"))
+//! async fn edit(locks: web::Data<Client>, id: web::Path<u64>) -> Result<String, LockRejection> {
+//!     Ok(format!("order {id} is edited"))
 //! }
 //!
 //! // The extractor: the key is read from the request.
@@ -42,16 +46,18 @@
 //! let locks = Client::in_memory(); // or Client::connect("redis://…").await?, once, for all workers
 //! let idempotency = Idempotency::new(locks.clone());
 //! let app = move || {
+//!     let once = IdempotencyMiddleware::new(idempotency.clone())
+//!         .scope(|request| Some(request.extensions().get::<Account>()?.0.clone()));
 //!     App::new()
 //!         .app_data(web::Data::new(locks.clone()))
-//!         .wrap(IdempotencyMiddleware::new(idempotency.clone()))
-//!         .service(settle)
+//!         .wrap(once)
+//!         .service(edit)
 //!         .service(cancel)
 //! };
 //! # use actix_web::test;
 //! # let service = test::init_service(app()).await;
 //! # let post = |uri: &str| test::TestRequest::post().uri(uri).to_request();
-//! # assert_eq!(test::call_service(&service, post("/orders/7/settle")).await.status(), 200);
+//! # assert_eq!(test::call_service(&service, post("/orders/7/edit")).await.status(), 200);
 //! # assert_eq!(test::call_service(&service, post("/orders/7/cancel")).await.status(), 200);
 //! # assert_eq!(test::call_service(&service, post("/orders/x/cancel")).await.status(), 400);
 //! # drop(|| {

@@ -2,7 +2,7 @@
 //!
 //! - To keep requests from overlapping, put `#[distributed_lock]` on the handler, or [`LockLayer`] on a router or a route.
 //!   The extractor [`Locked`] does the same, with a key from your [`LockKey`] type and the client from the router's state.
-//! - To do work at most once if your own data identifies it, such as the payment of an order, let the handler
+//! - To do work at most once if your own data identifies it, such as the confirmation mail of an order, let the handler
 //!   call a function with `#[run_once]` and `on_cancel = finish`.
 //! - To deduplicate requests by their `Idempotency-Key`, add [`IdempotencyLayer`] to a router or a route.
 //!
@@ -18,13 +18,17 @@
 //!     locks: Client,
 //! }
 //!
+//! // Your authentication inserts this into the request's extensions, in a layer further out.
+//! #[derive(Clone)]
+//! struct Account(String);
+//!
 //! // The attribute: the key is made of the extractors' values.
 //! #[distributed_lock(key = "order:{id}", using = state.locks, ttl = 5, on_cancel = finish)]
-//! async fn settle(
+//! async fn edit(
 //!     axum::extract::State(state): axum::extract::State<Shop>,
 //!     Path(id): Path<u64>,
 //! ) -> Result<String, LockRejection> {
-//!     Ok(format!("order {id} is settled"))
+//!     Ok(format!("order {id} is edited"))
 //! }
 //!
 //! // The extractor: the key is read from the request.
@@ -46,14 +50,15 @@
 //!
 //! # #[tokio::main] async fn main() {
 //! let locks = Client::in_memory(); // or Client::connect("redis://…").await?
-//! let idempotency = IdempotencyLayer::new(Idempotency::new(locks.clone()));
+//! let idempotency = IdempotencyLayer::new(Idempotency::new(locks.clone()))
+//!     .scope(|request| Some(request.extensions.get::<Account>()?.0.clone()));
 //! let app: Router = Router::new()
-//!     .route("/orders/{id}/settle", post(settle).layer(idempotency))
+//!     .route("/orders/{id}/edit", post(edit).layer(idempotency))
 //!     .route("/orders/{id}/cancel", post(cancel))
 //!     .with_state(Shop { locks: locks.clone() });
 //! # use tower::ServiceExt;
-//! # let post = |uri: &str| axum::http::Request::post(uri).body(axum::body::Body::empty()).unwrap();
-//! # assert_eq!(app.clone().oneshot(post("/orders/7/settle")).await.unwrap().status(), 200);
+//! # let post = |uri: &str| axum::http::Request::post(uri).extension(Account("ada".into())).body(axum::body::Body::empty()).unwrap();
+//! # assert_eq!(app.clone().oneshot(post("/orders/7/edit")).await.unwrap().status(), 200);
 //! # assert_eq!(app.clone().oneshot(post("/orders/7/cancel")).await.unwrap().status(), 200);
 //! # assert_eq!(app.clone().oneshot(post("/orders/x/cancel")).await.unwrap().status(), 400);
 //! # }

@@ -19,14 +19,15 @@
 //! # #[tokio::main] async fn main() {
 //! let client = Client::in_memory(); // or Client::connect("redis://…").await?
 //! let by_order = LockLayer::new(client.clone(), |request: &Parts| {
-//!     let order = request.uri.path().strip_prefix("/orders/")?;
-//!     Some(KeyBuilder::new().literal("order:").value(order)) // None: no lock for this request
+//!     // Parse the id as your service does, or `/orders/7` and `/orders/07` get two locks.
+//!     let order: u64 = request.uri.path().strip_prefix("/orders/")?.parse().ok()?;
+//!     Some(KeyBuilder::new().literal("order:").value(&order)) // None: no lock for this request
 //! })
 //! .on_cancel(OnCancel::Finish); // a disconnect does not interrupt the work
 //! let service = ServiceBuilder::new()
 //!     .layer(by_order.options(|lock| lock.ttl(Duration::from_secs(5)).wait(Duration::ZERO)))
 //!     .service(service_fn(async |_: Request<Full<Bytes>>| {
-//!         Ok::<_, Infallible>(Response::new(Full::new(Bytes::from("settled"))))
+//!         Ok::<_, Infallible>(Response::new(Full::new(Bytes::from("edited"))))
 //!     }));
 //!
 //! let request = || Request::post("/orders/7").body(Full::default()).unwrap();

@@ -24,8 +24,12 @@ impl<T> Once<T> {
     /// # fn main() -> Result<(), tairlock_sync::Error> {
     /// let client = tairlock_sync::Client::in_memory();
     /// let invoice = client.once::<u32>("invoice:7");
-    /// assert_eq!(invoice.run(|_| Ok::<_, tairlock_sync::Error>(1))?, 1);
-    /// assert_eq!(invoice.run(|_| Ok::<_, tairlock_sync::Error>(2))?, 1);
+    /// # fn issue_invoice() -> Result<u32, tairlock_sync::Error> { Ok(4711) }
+    /// let number = invoice.run(|attempt| {
+    ///     attempt.mark_unknown(); // From here on, an error may hide an invoice.
+    ///     issue_invoice()
+    /// });
+    /// assert_eq!(number?, 4711); // Later calls get this number too.
     /// # Ok(()) }
     /// ```
     ///

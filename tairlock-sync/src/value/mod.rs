@@ -26,14 +26,14 @@ use crate::{
 /// that it read; otherwise it computes again, on the current value.
 ///
 /// ```
-/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # fn main() -> anyhow::Result<()> {
 /// let client = tairlock_sync::Client::in_memory();
 /// let stock = client.versioned::<u32>("stock:sku-1"); // JSON; or .text() .bytes() .integer()
 /// stock.create(&10)?;
 ///
 /// let left = stock.update(|left| {
-///     *left = left.checked_sub(3).ok_or("sold out")?;
-///     Ok::<_, Box<dyn std::error::Error>>(*left)
+///     *left = left.checked_sub(3).ok_or_else(|| anyhow::anyhow!("sold out"))?;
+///     anyhow::Ok(*left)
 /// });
 /// assert_eq!(left?, 7);
 /// # Ok(()) }
@@ -107,16 +107,16 @@ impl<T> Versioned<T> {
     /// An update of the same key inside of `change` fails with [`Error::WouldDeadlock`].
     ///
     /// ```
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # fn main() -> anyhow::Result<()> {
     /// # let client = tairlock_sync::Client::in_memory();
     /// let seats = client.versioned::<Vec<String>>("seats").default(Vec::new());
     /// let place = seats
     ///     .update(|taken| {
     ///         if taken.len() == 2 {
-    ///             return Err("sold out".into());
+    ///             anyhow::bail!("sold out");
     ///         }
     ///         taken.push("Ada".to_owned());
-    ///         Ok::<_, Box<dyn std::error::Error>>(taken.len())
+    ///         anyhow::Ok(taken.len())
     ///     })?;
     /// assert_eq!(place, 1);
     /// # Ok(()) }

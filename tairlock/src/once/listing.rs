@@ -14,6 +14,7 @@ use crate::{
 ///
 /// It scans the keys of every primary, about a thousand at a time, so it takes constant memory and
 /// blocks no server. Finished results stay on the server. An ACL user needs `+scan`.
+/// It does not work behind twemproxy.
 ///
 /// The pages have no order, and may name a run twice. A run may be missed if it becomes unknown
 /// during the listing, or if a failover or a resharding moves it. The next listing finds it.
@@ -29,8 +30,8 @@ impl<T> UnknownRuns<T> {
     /// [age](UnknownRun::age).
     ///
     /// By default, none is left out. **Set it if you [forget](UnknownRun::forget) runs**, because a
-    /// young one may still take effect. The age counts from the run's start, so it must exceed the
-    /// longest body, the provider's delay and the difference of the clocks together.
+    /// young one may still take effect. Choose it as for
+    /// [`rerun_unknown_after`](crate::Once::rerun_unknown_after).
     pub fn older_than(mut self, age: Duration) -> Self {
         self.scan.least_age = Some(age);
         self
@@ -60,20 +61,31 @@ impl Client {
     /// unknown, and whose keys match `pattern`. `T` is the type of their results.
     ///
     /// The pattern must match the whole key, without the client's prefix. `*`, `?` and `[ab]` are
-    /// wildcards. Any number of instances may settle the same runs at the same time.
+    /// wildcards. It is neither a prefix nor a template: for `key = "{{shop}}:job:{id}"`, write
+    /// `{shop}:job:*`. Several instances may reconcile the same runs at the same time, but each
+    /// listing scans the whole server, so let one instance do it.
+    ///
+    /// This sweep repeats the exports that were interrupted:
     ///
     /// ```
-    /// # async fn ask_the_bank(_: &[u8]) -> Option<u32> { None }
-    /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
+    /// use tairlock::{KeyBuilder, run_once};
+    ///
+    /// # async fn overwrite_file(_: &str) -> anyhow::Result<()> { Ok(()) }
+    /// #[run_once(key = "export:{name}", rerun_unknown = true, attempt = attempt)]
+    /// async fn export(name: &str) -> anyhow::Result<()> {
+    ///     attempt.mark_unknown(); // After an error, the next sweep finds the export.
+    ///     overwrite_file(name).await // This is safe to repeat.
+    /// }
+    ///
+    /// # #[tokio::main] async fn main() -> anyhow::Result<()> {
     /// # let client = tairlock::Client::in_memory();
-    /// let age = std::time::Duration::from_secs(600);
-    /// let mut payments = client.unknown_runs::<u32>("payment:*").older_than(age);
-    /// while let Some(page) = payments.next_page().await? {
-    ///     for payment in page {
-    ///         match ask_the_bank(payment.key()).await {
-    ///             Some(receipt) => payment.resolve(&receipt).await?,
-    ///             None => payment.forget().await?,
-    ///         };
+    /// let mut exports = client.unknown_runs::<()>("export:*");
+    /// while let Some(page) = exports.next_page().await? {
+    ///     for run in page {
+    ///         let name = KeyBuilder::decode_value(str::from_utf8(&run.key()["export:".len()..])?);
+    ///         if let Err(error) = export(&name).await {
+    ///             eprintln!("{name} is left for the next sweep: {error}");
+    ///         }
     ///     }
     /// }
     /// # Ok(()) }

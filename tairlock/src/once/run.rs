@@ -35,8 +35,12 @@ impl<T> Once<T> {
     /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
     /// let client = tairlock::Client::in_memory();
     /// let invoice = client.once::<u32>("invoice:7");
-    /// assert_eq!(invoice.run(|_| async { Ok::<_, tairlock::Error>(1) }).await?, 1);
-    /// assert_eq!(invoice.run(|_| async { Ok::<_, tairlock::Error>(2) }).await?, 1);
+    /// # async fn issue_invoice() -> Result<u32, tairlock::Error> { Ok(4711) }
+    /// let number = invoice.run(|attempt| async move {
+    ///     attempt.mark_unknown(); // From here on, an error may hide an invoice.
+    ///     issue_invoice().await
+    /// });
+    /// assert_eq!(number.await?, 4711); // Later calls get this number too.
     /// # Ok(()) }
     /// ```
     ///

@@ -25,14 +25,14 @@ use crate::{
 /// that it read; otherwise it computes again, on the current value.
 ///
 /// ```
-/// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # #[tokio::main] async fn main() -> anyhow::Result<()> {
 /// let client = tairlock::Client::in_memory();
 /// let stock = client.versioned::<u32>("stock:sku-1"); // JSON; or .text() .bytes() .integer()
 /// stock.create(&10).await?;
 ///
 /// let left = stock.update(|left| {
-///     *left = left.checked_sub(3).ok_or("sold out")?;
-///     Ok::<_, Box<dyn std::error::Error>>(*left)
+///     *left = left.checked_sub(3).ok_or_else(|| anyhow::anyhow!("sold out"))?;
+///     anyhow::Ok(*left)
 /// });
 /// assert_eq!(left.await?, 7);
 /// # Ok(()) }
@@ -110,16 +110,16 @@ impl<T> Versioned<T> {
     /// An update of the same key inside of `change` fails with [`Error::WouldDeadlock`].
     ///
     /// ```
-    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # #[tokio::main] async fn main() -> anyhow::Result<()> {
     /// # let client = tairlock::Client::in_memory();
     /// let seats = client.versioned::<Vec<String>>("seats").default(Vec::new());
     /// let place = seats
     ///     .update(|taken| {
     ///         if taken.len() == 2 {
-    ///             return Err("sold out".into());
+    ///             anyhow::bail!("sold out");
     ///         }
     ///         taken.push("Ada".to_owned());
-    ///         Ok::<_, Box<dyn std::error::Error>>(taken.len())
+    ///         anyhow::Ok(taken.len())
     ///     })
     ///     .await?;
     /// assert_eq!(place, 1);

@@ -39,12 +39,11 @@ pub enum OnIncomplete {
 ///
 /// ```
 /// use std::time::Duration;
-/// use tairlock_tower::{Idempotency, OnIncomplete};
+/// use tairlock_tower::Idempotency;
 ///
 /// let idempotency = Idempotency::new(tairlock::Client::in_memory())
 ///     .required(true)
-///     .expire_after(Duration::from_secs(60 * 60))
-///     .on_incomplete(OnIncomplete::Rerun);
+///     .expire_after(Duration::from_secs(7 * 24 * 60 * 60));
 /// ```
 #[derive(Clone)]
 #[must_use]
@@ -223,7 +222,7 @@ impl Idempotency {
     ///
     /// let idempotency = Idempotency::new(tairlock::Client::in_memory()).outcome(|response| {
     ///     match response.status.as_u16() {
-    ///         502 => RequestOutcome::NotExecuted, // the service below did not get the request
+    ///         400 => RequestOutcome::NotExecuted, // these handlers validate before they do anything
     ///         _ => RequestOutcome::from_response(response),
     ///     }
     /// });

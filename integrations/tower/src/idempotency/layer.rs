@@ -48,18 +48,24 @@ use crate::{
 /// use tairlock_tower::{Idempotency, IdempotencyLayer};
 /// use tower::{ServiceBuilder, ServiceExt, service_fn};
 ///
+/// #[derive(Clone)]
+/// struct Account(String); // inserted by a layer above, which authenticates
+///
 /// static PAID: AtomicU32 = AtomicU32::new(0);
 ///
 /// # #[tokio::main] async fn main() {
 /// let idempotency = Idempotency::new(tairlock::Client::in_memory());
+/// let once = IdempotencyLayer::new(idempotency)
+///     .scope(|request| Some(request.extensions.get::<Account>()?.0.clone()));
 /// let service = ServiceBuilder::new()
-///     .layer(IdempotencyLayer::new(idempotency))
+///     .layer(once)
 ///     .service(service_fn(async |_: Request<Full<Bytes>>| {
 ///         let nth = PAID.fetch_add(1, Ordering::Relaxed);
 ///         Ok::<_, Infallible>(Response::new(Full::new(Bytes::from(format!("receipt {nth}")))))
 ///     }));
 ///
-/// let pay = || Request::post("/pay").header("idempotency-key", "\"7f3a\"").body(Full::default());
+/// let post = || Request::post("/pay").extension(Account("ada".to_owned()));
+/// let pay = || post().header("idempotency-key", "\"7f3a\"").body(Full::default());
 /// let first = service.clone().oneshot(pay().unwrap()).await.unwrap();
 /// let again = service.oneshot(pay().unwrap()).await.unwrap();
 /// assert!(!first.headers().contains_key("idempotency-replayed"));

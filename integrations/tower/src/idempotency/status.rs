@@ -85,18 +85,14 @@ impl Idempotency {
     /// ```
     /// use tairlock_tower::idempotency::{Idempotency, RequestStatus, StoredResponse};
     ///
-    /// # async fn ask_the_bank(_: &str) -> Option<String> { None }
+    /// # async fn find_ticket(_: &str, _: &str) -> Option<String> { None }
     /// async fn reconcile(idempotency: &Idempotency, account: &str, key: &str) -> Result<bool, tairlock::Error> {
     ///     let RequestStatus::Unknown { run, .. } = idempotency.status(Some(account), key).await? else {
     ///         return Ok(false);
     ///     };
-    ///     // The bank may still book a young request.
-    ///     if run.began().and_then(|began| began.elapsed().ok()).is_none_or(|age| age.as_secs() < 600) {
-    ///         return Ok(false);
-    ///     }
-    ///     match ask_the_bank(key).await {
-    ///         Some(receipt) => idempotency.resolve_run(&run, StoredResponse::new(201, receipt.into())).await,
-    ///         None => idempotency.forget_run(&run).await,
+    ///     match find_ticket(account, key).await {
+    ///         Some(ticket) => idempotency.resolve_run(&run, StoredResponse::new(201, ticket.into())).await,
+    ///         None => Ok(false), // It may still appear, so the outcome stays unknown.
     ///     }
     /// }
     /// ```
