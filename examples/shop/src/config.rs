@@ -26,12 +26,15 @@ pub struct Args {
     /// The duration of a payment at the bank, in milliseconds.
     #[arg(long, env = "SHOP_PAYMENT_MS", default_value_t = 50)]
     payment_ms: u64,
-    /// A file to which the bank appends the order of each charge.
+    /// A file to which the bank appends the reference of each request that it accepts.
     #[arg(long, env = "SHOP_STATEMENT")]
     statement: Option<PathBuf>,
     /// The interval between two reports, in seconds.
     #[arg(long, env = "SHOP_REPORT_EVERY", default_value_t = 60)]
     report_every: u64,
+    /// The interval between two sweeps for pending payments, in seconds.
+    #[arg(long, env = "SHOP_SWEEP_EVERY", default_value_t = 300)]
+    sweep_every: u64,
 }
 
 impl Args {
@@ -78,5 +81,11 @@ impl Args {
     #[must_use]
     pub fn report_every(&self) -> Duration {
         Duration::from_secs(self.report_every.max(1))
+    }
+
+    /// The interval between two sweeps.
+    #[must_use]
+    pub fn sweep_every(&self) -> Duration {
+        Duration::from_secs(self.sweep_every.max(1))
     }
 }

@@ -2,17 +2,27 @@
 
 use std::{
     collections::BTreeMap,
+    mem,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde::{Deserialize, Serialize};
-use tairlock::{Client, Error, Snapshot, Versioned, distributed_lock, optimistic_retry, run_once};
+use tairlock::{
+    Client, Error, KeyBuilder, Snapshot, Versioned, distributed_lock, optimistic_retry, run_once,
+};
+use tokio::time::timeout;
 
-use crate::Bank;
+use crate::{Bank, bank::Answer};
 
 /// The time limit of a readiness check. Kubernetes waits 1 s for a probe by default.
 const READY_WITHIN: Duration = Duration::from_millis(900);
+
+/// No order is charged after this age. It lies well inside `keep` and the life of the bank's keys.
+const MAX_AGE: Duration = Duration::from_secs(6 * 3600);
+
+/// An order that is still pending at this age needs a person.
+const ALERT_AGE: Duration = Duration::from_secs(30 * 60);
 
 /// The number of items left of an article, and its sales by order.
 ///
@@ -25,10 +35,34 @@ struct Stock {
     sold: BTreeMap<u64, Sale>,
 }
 
+/// The stored request of a payment, and what has become of it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Sale {
     quantity: u32,
     paid: bool,
+    #[serde(default)]
+    declined: bool,
+    /// The Unix time of the order, in seconds. A sale without one counts as too old to charge,
+    /// because an earlier version of the shop may have charged it without an idempotency key.
+    #[serde(default)]
+    placed: u64,
+}
+
+impl Sale {
+    fn age(&self) -> Duration {
+        unix_time().saturating_sub(Duration::from_secs(self.placed))
+    }
+}
+
+/// The stored result of a payment.
+#[derive(Serialize, Deserialize)]
+enum Outcome {
+    Paid { left: u32 },
+    Declined,
+}
+
+fn unix_time() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// An order of a customer.
@@ -60,7 +94,9 @@ pub enum CheckoutError {
     AlreadyPaid,
     /// The stock has too few items.
     SoldOut,
-    /// The bank has not replied, so the customer may have been charged.
+    /// The card was declined. Another attempt needs a new order.
+    Declined,
+    /// The payment is pending, so the customer must repeat the checkout with the same order.
     NoReply,
     /// A lock or a value failed.
     Lock(Error),
@@ -137,10 +173,10 @@ impl Shop {
         Ok(left)
     }
 
-    /// Reserves the items, takes the payment, and records it.
+    /// Reserves the items, and takes the payment.
     ///
     /// The caller holds the order's lock, so that only one checkout gets the receipt. The stock needs no lock, because
-    /// its updates are atomic. Each of the three steps is safe to retry, so the next checkout of an order continues
+    /// its updates are atomic. Both steps are safe to retry, so the next checkout of an order continues
     /// where a failed one has stopped.
     ///
     /// # Errors
@@ -148,41 +184,134 @@ impl Shop {
     pub async fn check_out(&self, id: u64, order: Order) -> Result<Receipt, CheckoutError> {
         let Order { sku, quantity } = order;
         let stock = self.stock(&sku);
+        let placed = unix_time().as_secs();
         let reserve = |stock: &mut Stock| match stock.sold.get(&id) {
             Some(sale) if sale.paid => Err(CheckoutError::AlreadyPaid),
             Some(sale) => Ok(sale.quantity),
             None => {
                 stock.left = stock.left.checked_sub(quantity).ok_or(CheckoutError::SoldOut)?;
-                stock.sold.insert(id, Sale { quantity, paid: false });
+                stock.sold.insert(id, Sale { quantity, paid: false, declined: false, placed });
                 Ok(quantity)
             }
         };
         let quantity = stock.update(reserve).await?;
-        self.clone().pay(id, sku.clone()).await?;
-        let mark_paid = |stock: &mut Stock| {
-            stock.sold.insert(id, Sale { quantity, paid: true });
-            Ok::<_, CheckoutError>(stock.left)
+        let Outcome::Paid { left } = self.finish(id, &sku).await? else {
+            return Err(CheckoutError::Declined);
         };
-        let left = stock.update(mark_paid).await?;
         metrics::counter!("shop_checkouts_total").increment(1);
         Ok(Receipt { order: id, sku, quantity, left })
     }
 
-    /// Charges the customer at most once, however often and on whichever instance it is called.
-    ///
-    /// With `on_cancel = finish`, a payment that has begun is completed and recorded even if its caller is dropped, as
-    /// when the checkout loses its lock. That is why the function owns its arguments.
-    #[run_once(key = "payment:{id}:{sku}", using = self.locks, keep = "7d", ttl = 5, on_cancel = finish, attempt = attempt)]
-    async fn pay(self, id: u64, sku: String) -> Result<(), CheckoutError> {
-        if let Err(error) = self.bank.charge(id).await {
-            tracing::error!(%error, id, sku, "the bank has not replied");
-            // An `Err` alone would let the next call charge again. That is right only for a clear refusal.
-            attempt.mark_unknown();
-            return Err(CheckoutError::NoReply);
+    /// Pays, and raises the alert if the order has been pending for too long.
+    async fn finish(&self, id: u64, sku: &str) -> Result<Outcome, CheckoutError> {
+        let outcome = self.pay(id, sku.to_owned()).await;
+        if outcome.is_err() && self.sale(id, sku).await?.age() > ALERT_AGE {
+            tracing::error!(id, sku, "a payment is overdue");
         }
-        // The money has moved, so nothing may fail the function from here on.
-        if let Err(error) = self.count_payment().await {
+        outcome
+    }
+
+    /// Sends the stored sale to the bank until that has answered. **The bank must honour
+    /// idempotency keys.** `docs/tutorial/payment.md` explains each step.
+    #[run_once(
+        key = "charge:{id}:{sku}",
+        using = self.locks,
+        keep = "7d",
+        ttl = 5,
+        rerun_unknown = true,
+        on_cancel = finish_on_clone,
+        attempt = attempt
+    )]
+    async fn pay(&self, id: u64, sku: String) -> Result<Outcome, CheckoutError> {
+        let sale = self.sale(id, &sku).await?;
+        let reference = KeyBuilder::new().value(&id).literal(":").value(&sku).finish();
+        let reference = String::from_utf8_lossy(&reference);
+        if sale.age() < MAX_AGE {
+            attempt.mark_unknown(); // From here on, an error leaves the payment to the sweep.
+            match timeout(self.bank.timeout(), self.bank.charge(&reference, sale.quantity)).await {
+                Ok(Ok(answer)) => return Ok(self.fulfil(id, &sku, answer).await?),
+                failure => tracing::warn!(?failure, id, sku, "the bank has not answered"),
+            }
+            if !attempt.is_rerun() {
+                return Err(CheckoutError::NoReply);
+            }
+        }
+        match timeout(self.bank.timeout(), self.bank.shows_charge(&reference)).await {
+            Ok(Ok(true)) => Ok(self.fulfil(id, &sku, Answer::Charged).await?),
+            // A charge that the books do not show may still appear.
+            _ => Err(CheckoutError::NoReply),
+        }
+    }
+
+    /// Reads a sale by an update, which waits for the replicas inside a confirmed run. After a plain
+    /// read, a failover could lose the sale of an order that was charged.
+    async fn sale(&self, id: u64, sku: &str) -> Result<Sale, Error> {
+        self.update_sale(id, sku, |sale, _| sale.clone()).await
+    }
+
+    /// Marks the sale as paid, or returns its items to the stock. Only the first call changes anything.
+    async fn fulfil(&self, id: u64, sku: &str, answer: Answer) -> Result<Outcome, Error> {
+        let record = |sale: &mut Sale, left: &mut u32| match answer {
+            Answer::Charged => (Outcome::Paid { left: *left }, !mem::replace(&mut sale.paid, true)),
+            Answer::Declined => {
+                if !mem::replace(&mut sale.declined, true) {
+                    *left = left.saturating_add(sale.quantity);
+                }
+                (Outcome::Declined, false)
+            }
+        };
+        let (outcome, is_newly_paid) = self.update_sale(id, sku, record).await?;
+        if is_newly_paid && let Err(error) = self.count_payment().await {
             tracing::warn!(%error, id, "the payment may be missing in the report");
+        }
+        Ok(outcome)
+    }
+
+    /// Changes a sale and the number of items left in one step.
+    async fn update_sale<T>(
+        &self,
+        id: u64,
+        sku: &str,
+        change: impl Fn(&mut Sale, &mut u32) -> T,
+    ) -> Result<T, Error> {
+        let stock = self.stock(sku);
+        let key = stock.key()?;
+        let update = |stock: &mut Stock| match stock.sold.get_mut(&id) {
+            Some(sale) => Ok(change(sale, &mut stock.left)),
+            None => Err(Error::NotFound { key: key.clone() }),
+        };
+        stock.update(update).await
+    }
+
+    /// Finishes pending payments until the shutdown. Every instance starts it, and one of them sweeps in each period.
+    pub async fn sweep_every(self, period: Duration) {
+        loop {
+            tokio::time::sleep(period).await;
+            match self.sweep(period).await {
+                Ok(()) => {}
+                Err(Error::Closed) => return,
+                Err(error) => tracing::error!(%error, "the sweep has failed"),
+            }
+        }
+    }
+
+    #[distributed_lock(key = "sweep", using = self.locks, on_busy = skip, min_hold = period)]
+    async fn sweep(&self, period: Duration) -> Result<(), Error> {
+        let mut pending = self.locks.unknown_runs::<Outcome>("charge:*");
+        while let Some(page) = pending.next_page().await? {
+            for run in page {
+                if self.locks.is_shutting_down() {
+                    return Ok(());
+                }
+                let key = String::from_utf8_lossy(run.key());
+                let parts: Vec<_> = key.split(':').map(KeyBuilder::decode_value).collect();
+                if let [_, id, sku] = &parts[..]
+                    && let Ok(id) = id.parse()
+                    && let Err(error) = self.finish(id, sku).await
+                {
+                    tracing::warn!(?error, id, sku, "left for the next sweep");
+                }
+            }
         }
         Ok(())
     }
@@ -208,7 +337,7 @@ impl Shop {
         let mut ticks = tokio::time::interval(period);
         loop {
             ticks.tick().await;
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let now = unix_time();
             let period = u64::try_from(now.as_millis() / period.as_millis().max(1)).unwrap_or(0);
             match self.report(period).await {
                 Ok(()) => {}

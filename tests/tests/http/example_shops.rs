@@ -37,6 +37,7 @@ impl Framework {
             ("TAIRLOCK_TIMEOUT", "30s"),
             ("SHOP_LISTEN", "127.0.0.1:0"),
             ("SHOP_REPORT_EVERY", "1"),
+            ("SHOP_SWEEP_EVERY", "1"),
             ("SHOP_PAYMENT_MS", &payment_ms.to_string()),
             ("SHOP_STATEMENT", statement.0.path().to_str().expect("text")),
         ];
@@ -60,7 +61,7 @@ impl Framework {
     }
 }
 
-/// The bank's list of charges, which does not depend on the server.
+/// The bank's list of requests, which does not depend on the server.
 pub(crate) struct Statement(NamedTempFile);
 
 impl Statement {
@@ -68,10 +69,11 @@ impl Statement {
         Self(NamedTempFile::new().expect("a file"))
     }
 
-    /// Returns the order of each charge, sorted.
-    pub(crate) fn charges(&self) -> Vec<u64> {
+    /// Returns the order of each charge and of each replay, sorted.
+    pub(crate) fn requests(&self) -> Vec<u64> {
         let text = fs::read_to_string(&self.0).expect("the statement");
-        let mut orders: Vec<_> = text.lines().map(|line| line.parse().expect("an order")).collect();
+        let order = |line: &str| line.strip_suffix(":mug")?.parse().ok();
+        let mut orders: Vec<_> = text.lines().map(|line| order(line).expect(line)).collect();
         orders.sort_unstable();
         orders
     }
@@ -92,8 +94,8 @@ impl Ledger {
         Self(builder.build().await.expect("a client"))
     }
 
-    pub(crate) fn payment(&self, order: u64) -> Once<()> {
-        self.0.once(format!("payment:{order}:mug")).wait(HANG_TIMEOUT)
+    pub(crate) fn payment(&self, order: u64) -> Once<Value> {
+        self.0.once(format!("charge:{order}:mug")).wait(HANG_TIMEOUT)
     }
 
     /// Waits until the order's payment has a record.
@@ -105,24 +107,13 @@ impl Ledger {
         .await;
     }
 
-    /// Settles an unknown outcome by the bank's statement, as the README tells an operator to.
-    pub(crate) async fn reconcile(&self, order: u64, statement: &Statement) {
-        let payment = self.payment(order);
-        if let OnceStatus::Unknown { run, .. } = payment.status().await.expect("the server answers")
-        {
-            let is_charged = statement.charges().contains(&order);
-            let settled = if is_charged {
-                payment.resolve_run(&run, &()).await
-            } else {
-                payment.forget_run(&run).await
-            };
-            assert!(settled.expect("the server answers"), "order {order}");
-        }
+    pub(crate) async fn create_stock(&self, left: u32) {
+        self.create_stock_with(left, serde_json::json!({})).await;
     }
 
-    pub(crate) async fn create_stock(&self, left: u32) {
+    pub(crate) async fn create_stock_with(&self, left: u32, sold: Value) {
         let stock = self.0.versioned::<Value>("stock:mug");
-        let created = stock.create(&serde_json::json!({ "left": left })).await;
+        let created = stock.create(&serde_json::json!({ "left": left, "sold": sold })).await;
         assert!(created.expect("the server answers") > 0);
     }
 

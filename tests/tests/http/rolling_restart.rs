@@ -123,7 +123,7 @@ async fn check_rolling_restart(url: &str) {
         orders = load.orders.load(Ordering::Relaxed);
     }
 
-    assert_eq!(statement.charges(), Vec::from_iter(0..orders), "each order is charged once");
+    assert_eq!(statement.requests(), Vec::from_iter(0..orders), "each order is charged once");
     let sold = (0..orders).map(|order| (order, 1)).collect();
     assert_eq!(ledger.sales().await, (1_000_000 - orders, sold));
     for order in 0..orders {
@@ -168,7 +168,7 @@ async fn check_abandoned_checkout(framework: Framework) {
     connection.disconnect().await;
     shop.process.terminate();
     assert_eq!(shop.process.line(), "everything is released", "{framework:?}");
-    assert_eq!((statement.charges(), ledger.sales().await), (vec![7], (9, vec![(7, 1)])));
+    assert_eq!((statement.requests(), ledger.sales().await), (vec![7], (9, vec![(7, 1)])));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -212,6 +212,6 @@ async fn failed_checkout_is_retried_with_the_same_key() {
         let check_out = async || post(shop.addr, &checkout_path(7), &headers, ONE_MUG).await.status;
         assert_eq!(check_out().await, 404, "{framework:?}");
         Ledger::connect(&server).await.create_stock(1).await;
-        assert_eq!((check_out().await, statement.charges()), (201, vec![7]), "{framework:?}");
+        assert_eq!((check_out().await, statement.requests()), (201, vec![7]), "{framework:?}");
     }
 }

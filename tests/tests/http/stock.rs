@@ -10,11 +10,12 @@ use std::{
 };
 
 use serde_json::Value;
+use tairlock::OnceStatus;
 use tokio::{sync::Semaphore, task::JoinSet};
 
 use crate::{
     example_shops::{JSON, Ledger, ONE_MUG, Statement, checkout_path},
-    http_client::{Connection, get, request, try_post},
+    http_client::{Connection, get, post, request, try_post},
     services::{FRAMEWORKS, Framework},
     start_server, with_timeout,
 };
@@ -84,7 +85,7 @@ async fn scheduled_job_runs_once_per_period() {
 type Addresses = Arc<Mutex<[SocketAddr; 4]>>;
 
 /// Retries until the outcome of the order is known; returns whether it got its mug.
-async fn buy(order: u64, shops: &Addresses, ledger: &Ledger, statement: &Statement) -> bool {
+async fn buy(order: u64, shops: &Addresses) -> bool {
     for attempt in 0.. {
         let addr = shops.lock().expect("no panic")[(order as usize + attempt) % 4];
         // After a broken connection the outcome is unknown.
@@ -93,7 +94,6 @@ async fn buy(order: u64, shops: &Addresses, ledger: &Ledger, statement: &Stateme
         match (response.status, response.kind_or_body()) {
             (201, _) | (409, r#"{"error":"paid already"}"#) => return true,
             (409, r#"{"error":"sold out"}"#) => return false,
-            (503, "maybe-committed") => ledger.reconcile(order, statement).await,
             (409 | 423 | 503, _) => {}
             _ => panic!("order {order}: {response:?}"),
         }
@@ -110,7 +110,7 @@ async fn check_sales_after_crash(crashing: Framework) {
     let ledger = Ledger::connect(&server).await;
     ledger.create_stock(MUGS).await;
     let other = if crashing == Framework::Axum { Framework::Actix } else { Framework::Axum };
-    let statement = Arc::new(Statement::new());
+    let statement = Statement::new();
     let frameworks = [crashing, Framework::Axum, Framework::Actix, other];
     let mut shops = frameworks.map(|framework| framework.deploy(&server.url(), &statement, 5));
     let addresses: Addresses = Arc::new(Mutex::new(shops.each_ref().map(|shop| shop.addr)));
@@ -120,10 +120,9 @@ async fn check_sales_after_crash(crashing: Framework) {
     for order in 0..ORDERS {
         let (addresses, done, permits) =
             (Arc::clone(&addresses), Arc::clone(&done), Arc::clone(&permits));
-        let (ledger, statement) = (ledger.clone(), Arc::clone(&statement));
         buyers.spawn(async move {
             let _permit = permits.acquire().await.expect("never closed");
-            let bought = buy(order, &addresses, &ledger, &statement).await;
+            let bought = buy(order, &addresses).await;
             done.add_permits(1);
             bought.then_some(order)
         });
@@ -140,7 +139,7 @@ async fn check_sales_after_crash(crashing: Framework) {
     assert_eq!((left, sold.len()), (0, MUGS as usize), "{crashing:?}");
     assert!(sold.iter().all(|(_, quantity)| *quantity == 1));
     assert_eq!(sold.into_iter().map(|(order, _)| order).collect::<BTreeSet<_>>(), bought);
-    assert_eq!(statement.charges(), Vec::from_iter(bought), "each order is charged once");
+    assert_eq!(BTreeSet::from_iter(statement.requests()), bought, "each order has one key");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -233,5 +232,53 @@ async fn shutdown_completes_requests_of_gone_clients() {
         let replayed = again.header("idempotency-replayed");
         assert_eq!((again.status, replayed), (201, Some("true")), "{framework:?}");
         assert_eq!((ledger.payments().await, ledger.sales().await), (1, (9, vec![(7, 1)])));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sweep_finishes_the_payment_of_a_killed_shop() {
+    for framework in FRAMEWORKS {
+        let (server, statement) = (start_server(), Statement::new());
+        let ledger = Ledger::connect(&server).await;
+        ledger.create_stock(10).await;
+        let mut shop = framework.deploy(&server.url(), &statement, 3_600_000);
+        let addr = shop.addr;
+        tokio::spawn(
+            async move { try_post(addr, &checkout_path(7), &[JSON], ONE_MUG).await.is_ok() },
+        );
+        with_timeout(async {
+            while statement.requests().is_empty() {
+                ledger.wait_until_paying(7).await;
+            }
+        })
+        .await;
+        shop.process.kill();
+
+        let _next = framework.deploy(&server.url(), &statement, 1);
+        let payment = ledger.payment(7);
+        with_timeout(async {
+            while !matches!(payment.status().await, Ok(OnceStatus::Done { .. })) {}
+        })
+        .await;
+        assert_eq!(statement.requests(), [7, 7], "{framework:?}: a charge and its replay");
+        assert_eq!((ledger.payments().await, ledger.sales().await), (1, (9, vec![(7, 1)])));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn decline_returns_its_items_once_and_old_sale_is_not_charged() {
+    for framework in FRAMEWORKS {
+        let (server, statement) = (start_server(), Statement::new());
+        let sold = serde_json::json!({ "8": { "quantity": 1, "paid": false } });
+        Ledger::connect(&server).await.create_stock_with(200, sold).await;
+        let shop = framework.deploy(&server.url(), &statement, 1);
+        let headers = [JSON, ("idempotency-key", "k")];
+        for _ in 0..2 {
+            let many = r#"{"sku":"mug","quantity":101}"#;
+            assert_eq!(post(shop.addr, &checkout_path(7), &[JSON], many).await.status, 402);
+            assert_eq!(post(shop.addr, &checkout_path(8), &headers, ONE_MUG).await.status, 502);
+        }
+        assert_eq!(get(shop.addr, "/stock/mug").await.body, r#"{"left":200}"#, "{framework:?}");
+        assert!(statement.requests().is_empty(), "{framework:?}");
     }
 }

@@ -23,6 +23,7 @@ async fn main() -> anyhow::Result<()> {
     // An unfinished request must still be on record after a long weekend.
     let idempotency =
         Idempotency::new(client.clone()).expire_after(Duration::from_secs(7 * 86_400));
+    rt::spawn(shop.clone().sweep_every(args.sweep_every()));
     rt::spawn(shop.clone().report_every(args.report_every()));
 
     // All workers share one client, so that their waiters share one queue.

@@ -2,7 +2,7 @@
 
 use actix_web::{
     HttpResponse, ResponseError, get,
-    http::StatusCode,
+    http::{StatusCode, header},
     post, put,
     web::{Data, Json, Path, ServiceConfig, scope},
 };
@@ -96,7 +96,8 @@ impl std::fmt::Display for AppError {
             CheckoutError::Lock(error) => error.fmt(f),
             CheckoutError::AlreadyPaid => f.write_str("paid already"),
             CheckoutError::SoldOut => f.write_str("sold out"),
-            CheckoutError::NoReply => f.write_str("the bank has not replied"),
+            CheckoutError::Declined => f.write_str("declined"),
+            CheckoutError::NoReply => f.write_str("pending; repeat this order"),
         }
     }
 }
@@ -106,6 +107,7 @@ impl ResponseError for AppError {
         match &self.0 {
             CheckoutError::Lock(error) => LockRejection::from(error.clone()).status_code(),
             CheckoutError::AlreadyPaid | CheckoutError::SoldOut => StatusCode::CONFLICT,
+            CheckoutError::Declined => StatusCode::PAYMENT_REQUIRED,
             CheckoutError::NoReply => StatusCode::BAD_GATEWAY,
         }
     }
@@ -116,6 +118,10 @@ impl ResponseError for AppError {
             CheckoutError::Lock(error) => {
                 LockRejection::from(error.clone()).not_executed().error_response()
             }
+            // With `Retry-After`, the idempotency middleware executes the retry.
+            CheckoutError::NoReply => HttpResponse::build(self.status_code())
+                .insert_header((header::RETRY_AFTER, "5"))
+                .json(json!({ "error": self.to_string() })),
             _ => HttpResponse::build(self.status_code()).json(json!({ "error": self.to_string() })),
         }
     }

@@ -26,6 +26,7 @@ async fn main() -> anyhow::Result<()> {
     let routes = routes::routes(shop.clone(), idempotency.clone());
 
     let (stop_accepting, shutdown) = (shutdown_signal()?, shutdown_signal()?);
+    tokio::spawn(shop.clone().sweep_every(args.sweep_every()));
     tokio::spawn(shop.report_every(args.report_every()));
     let listener = TcpListener::bind(&args.listen).await?;
     print_line(&format!("listening on http://{}", listener.local_addr()?));

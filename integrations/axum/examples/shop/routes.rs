@@ -89,7 +89,13 @@ impl IntoResponse for AppError {
             }
             CheckoutError::AlreadyPaid => (StatusCode::CONFLICT, "paid already"),
             CheckoutError::SoldOut => (StatusCode::CONFLICT, "sold out"),
-            CheckoutError::NoReply => (StatusCode::BAD_GATEWAY, "the bank has not replied"),
+            CheckoutError::Declined => (StatusCode::PAYMENT_REQUIRED, "declined"),
+            // With `Retry-After`, the idempotency layer executes the retry.
+            CheckoutError::NoReply => {
+                let body = Json(json!({ "error": "pending; repeat this order" }));
+                return (StatusCode::BAD_GATEWAY, [(header::RETRY_AFTER, "5")], body)
+                    .into_response();
+            }
         };
         (status, Json(json!({ "error": error }))).into_response()
     }
