@@ -1,4 +1,4 @@
-//! The shop of the tutorial, with a bank that ignores idempotency keys, books late and times out.
+//! A shop with a bank that ignores idempotency keys, books late and times out.
 
 use std::{
     collections::BTreeMap,

@@ -1,9 +1,9 @@
-//! The tutorial's shop loses an instance with 200 payments in flight, and recovers by itself.
+//! A shop with `rerun_unknown_after` loses an instance with 200 payments in flight, and recovers by itself.
 //!
-//! Time is virtual, so the drill has the tutorial's own limits, and no busy machine exceeds them.
+//! Time is virtual, so the drill has realistic limits, and no busy machine exceeds them.
 
 mod bank;
-mod tutorial;
+mod payment;
 
 use std::{sync::Arc, time::Duration};
 
@@ -169,11 +169,4 @@ async fn shop_without_a_sweep_serves_the_customers_who_return() {
 #[tokio::test(start_paused = true)]
 async fn shop_with_the_age_zero_charges_twice() {
     assert_ne!(drill(Duration::ZERO, false, 1).await.charged_twice, 0);
-}
-
-#[test]
-fn drill_runs_the_code_of_the_tutorial() {
-    let page = include_str!("../../../../docs/tutorial/payment.md");
-    let blocks = include_str!("tutorial.rs").split("\nimpl Shop {").skip(1);
-    assert_eq!(Vec::from_iter(blocks.map(|block| page.contains(block))), [true, true]);
 }

@@ -19,16 +19,30 @@ enum Reply {
     DeadLetter,
 }
 
-#[run_once(key = "message:{id}", keep = "7d", on_cancel = finish, attempt = attempt)]
-async fn handle(db: Database, id: u64) -> Result<()> {
-    let mut transaction = db.begin().await?;
-    transaction.insert_order(id).await?;
-    attempt.mark_unknown(); // A commit can fail and still take effect.
-    transaction.commit().await
+/// A mail service, which keeps the mails that it has sent in a database of its own.
+struct Mailer(Database);
+
+impl Mailer {
+    async fn prepare(&self, id: u64) -> Result<Transaction> {
+        let mut mail = self.0.begin().await?;
+        mail.insert_order(id).await?;
+        Ok(mail)
+    }
+
+    async fn send(&self, mail: Transaction) -> Result<()> {
+        mail.commit().await
+    }
 }
 
-async fn consume(db: Database, id: u64) -> Reply {
-    let Err(error) = handle(db, id).await else { return Reply::Acknowledge };
+#[run_once(key = "message:{id}", keep = "7d", on_cancel = finish, attempt = attempt)]
+async fn handle(mailer: Mailer, id: u64) -> Result<()> {
+    let mail = mailer.prepare(id).await?;
+    attempt.mark_unknown(); // Sending can fail and still deliver the mail.
+    mailer.send(mail).await
+}
+
+async fn consume(mailer: Mailer, id: u64) -> Reply {
+    let Err(error) = handle(mailer, id).await else { return Reply::Acknowledge };
     match error.downcast_ref() {
         Some(tairlock::Error::OutcomeUnknown { .. }) => Reply::DeadLetter,
         _ => Reply::RequeueLater,
@@ -47,13 +61,13 @@ async fn redelivery_during_a_failing_run_does_the_work() -> Result<()> {
     let _default = set_default(store.client());
     db.state().fails_next_insert = true;
     let mut transaction = db.begin().await?;
-    let first = tokio::spawn(consume(db.clone(), 1));
+    let first = tokio::spawn(consume(Mailer(db.clone()), 1));
     pass(QUERY).await;
     handle_in(&mut transaction, 1).await.expect("a skip looks like a success");
 
-    assert_eq!(consume(db.clone(), 1).await, Reply::Acknowledge);
+    assert_eq!(consume(Mailer(db.clone()), 1).await, Reply::Acknowledge);
     assert_eq!(first.await?, Reply::RequeueLater);
-    assert_eq!(consume(db.clone(), 1).await, Reply::Acknowledge);
+    assert_eq!(consume(Mailer(db.clone()), 1).await, Reply::Acknowledge);
     transaction.commit().await?;
     assert_eq!(db.state().orders, [1]);
     Ok(())
@@ -64,7 +78,7 @@ async fn borrowed_transaction_that_is_rolled_back_loses_its_message() -> Result<
     let (store, db) = (TestStore::with_tokio_time(), Database::default());
     let _default = set_default(store.client());
     handle_in(&mut db.begin().await?, 1).await?;
-    assert_eq!(consume(db.clone(), 1).await, Reply::Acknowledge);
+    assert_eq!(consume(Mailer(db.clone()), 1).await, Reply::Acknowledge);
     assert!(db.state().orders.is_empty());
     Ok(())
 }
@@ -74,8 +88,8 @@ async fn commit_without_a_reply_is_not_repeated() {
     let (store, db) = (TestStore::with_tokio_time(), Database::default());
     let _default = set_default(store.client());
     db.state().loses_next_reply_to_commit = true;
-    assert_eq!(consume(db.clone(), 1).await, Reply::RequeueLater);
-    assert_eq!(consume(db.clone(), 1).await, Reply::DeadLetter);
+    assert_eq!(consume(Mailer(db.clone()), 1).await, Reply::RequeueLater);
+    assert_eq!(consume(Mailer(db.clone()), 1).await, Reply::DeadLetter);
     assert_eq!(db.state().orders, [1]);
 }
 
@@ -85,8 +99,8 @@ async fn shutdown_puts_a_fetched_message_back() -> Result<()> {
     let client = store.client();
     let _default = set_default(client.clone());
     assert!(client.shutdown(secs(1)).await);
-    let error: tairlock::Error = handle(db.clone(), 1).await.unwrap_err().downcast()?;
+    let error: tairlock::Error = handle(Mailer(db.clone()), 1).await.unwrap_err().downcast()?;
     assert!(!error.is_transient(), "{error}");
-    assert_eq!(consume(db, 1).await, Reply::RequeueLater);
+    assert_eq!(consume(Mailer(db), 1).await, Reply::RequeueLater);
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! A charge that moves from a lock to `#[run_once]`, from `docs/guide/migration.md`.
+//! An order that moves from a lock to `#[run_once]`. It can go wrong in all these ways, which is why
+//! `docs/guide/migration.md` keeps each order with the code that began it.
 
 use std::{
     sync::{Arc, Mutex},

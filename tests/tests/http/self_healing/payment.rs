@@ -1,5 +1,4 @@
-//! The payment and the sweep of the tutorial, word for word.
-#![expect(unreachable_pub, reason = "the tutorial's shop is a library")]
+//! A payment and a sweep that rely on a run's age. That is safe only because this bank's delay has a limit.
 
 use std::time::Duration;
 
@@ -20,7 +19,12 @@ impl Shop {
         on_cancel = finish_on_clone,
         attempt = attempt
     )]
-    pub async fn pay(&self, id: u64, cents: u64, card: String) -> Result<Receipt, ShopError> {
+    pub(super) async fn pay(
+        &self,
+        id: u64,
+        cents: u64,
+        card: String,
+    ) -> Result<Receipt, ShopError> {
         let payment = async {
             if attempt.is_rerun()
                 && let Some(receipt) = self.ask_bank(id).await?
@@ -45,7 +49,7 @@ impl Shop {
 
 impl Shop {
     /// Settles the payments whose outcomes are unknown, and whose customers have not returned.
-    pub async fn sweep(&self) -> Result<(), ShopError> {
+    pub(super) async fn sweep(&self) -> Result<(), ShopError> {
         let mut payments = self.client.unknown_runs("payment:*").older_than(self.settle_after);
         while let Some(page) = payments.next_page().await? {
             for payment in page {

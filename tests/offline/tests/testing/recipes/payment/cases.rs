@@ -1,0 +1,278 @@
+// The cases that each recipe must pass.
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_retries_pay_once_and_stay_quiet() {
+    let world = World::new(&[]);
+    let (one, other) = tokio::join!(world.top_up(), world.victim.top_up(USER, ID, 500, "visa"));
+    assert_eq!((one, other.unwrap()), (Some(CHARGED), CHARGED));
+    world.sweep_after(MAX_AGE).await;
+    world.assert_paid_once().await;
+    assert_eq!(take_alerts(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_booking_is_credited_once() {
+    for delay in [secs(3600), MAX_AGE * 2, KEY_LIFE * 2] {
+        let world = World::new(&[Trouble::BooksAfter(delay)]);
+        assert_eq!((world.top_up().await, world.top_up().await, take_alerts()), (None, None, 0));
+        world.sweep_after(delay - PERIOD).await;
+        assert_eq!((world.balance(USER).await, take_alerts()), (0, 1));
+        world.sweep_after(PERIOD).await;
+        world.assert_paid_once().await;
+    }
+}
+
+/// This is the control: without its condition, the first recipe charges twice.
+#[tokio::test(start_paused = true)]
+async fn bank_that_ignores_keys_needs_the_second_recipe() {
+    let world = World::new(&[Trouble::LostReply]);
+    world.books().honours_keys = false;
+    assert_eq!((world.top_up().await, world.top_up().await), (None, Some(CHARGED)));
+    assert_eq!(world.books().amounts().len(), if HAS_KEYS { 2 } else { 1 });
+}
+
+#[tokio::test(start_paused = true)]
+async fn decline_is_final_and_a_new_id_pays() {
+    let world = World::new(&[]);
+    for declines in [true, false] {
+        world.books().declines = declines;
+        assert_eq!(world.top_up().await, Some(Outcome::Declined));
+    }
+    assert_eq!(world.survivor.top_up(USER, "next", 500, "visa").await.unwrap(), CHARGED);
+    assert_eq!(world.accounts().await, (vec![500], 500));
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_decline_is_replayed_or_needs_a_person() {
+    let world = World::new(&[Trouble::LostReply]);
+    world.books().declines = true;
+    assert_eq!(world.top_up().await, None);
+    world.books().declines = false;
+    assert_eq!(world.top_up().await, HAS_KEYS.then_some(Outcome::Declined));
+    if !HAS_KEYS {
+        world.assert_needs_a_person().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rate_limit_is_no_decline() {
+    let world = World::new(&[Trouble::TooManyRequests]);
+    assert_eq!(world.top_up().await, None);
+    assert_eq!(world.assert_recovers().await, !HAS_KEYS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn replayed_error_after_a_charge_is_credited() {
+    let world = World::new(&[Trouble::ServerError { has_charged: true }]);
+    assert_eq!(world.top_up().await, None);
+    world.sweep_after(PERIOD).await;
+    world.assert_paid_once().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn replayed_error_without_a_charge_needs_a_person() {
+    let world = World::new(&[Trouble::ServerError { has_charged: false }]);
+    assert_eq!(world.top_up().await, None);
+    world.survivor.close(USER, ID, Outcome::Declined).await.expect_err("it is too young");
+    world.assert_needs_a_person().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_key_is_not_sent_again() {
+    let world = World::new(&[Trouble::LostReply]);
+    assert_eq!(world.top_up().await, None);
+    world.sweep_after(KEY_LIFE).await;
+    world.assert_paid_once().await;
+    assert_eq!(world.survivor.close(USER, ID, Outcome::Declined).await.unwrap(), CHARGED);
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_request_without_a_charge_needs_a_person() {
+    let world = World::new(&[Trouble::TooManyRequests]);
+    assert_eq!(world.top_up().await, None);
+    pass(MAX_AGE).await;
+    world.assert_needs_a_person().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn charge_that_no_search_finds_is_credited_by_a_person() {
+    let world = World::new(&[Trouble::LostReply]);
+    world.books().search_hangs = true;
+    assert_eq!(world.top_up().await, None);
+    world.sweep_after(KEY_LIFE).await;
+    assert_eq!(take_alerts(), 1);
+    world.survivor.close(USER, ID, CHARGED).await.unwrap();
+    world.assert_paid_once().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_credit_alerts_until_it_is_repaired() {
+    let world = World::new(&[]);
+    let key = KeyBuilder::new().literal("{").value(USER).literal("}:wallet");
+    let wallet = world.survivor.client.versioned::<u64>(key);
+    let version = wallet.create(&u64::MAX).await.unwrap();
+    assert_eq!(world.top_up().await, None);
+    world.sweep_after(ALERT_AGE).await;
+    assert_eq!(take_alerts(), 1);
+    wallet.remove(version).await.unwrap();
+    world.sweep_after(PERIOD).await;
+    world.assert_paid_once().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_after_keep_gets_its_receipt() {
+    let world = World::new(&[]);
+    assert_eq!(world.top_up().await, Some(CHARGED));
+    pass(KEEP + PERIOD).await;
+    world.assert_paid_once().await;
+    assert_eq!(world.books().searches, 1, "the record had expired");
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_of_a_decline_after_keep_alerts_and_is_neither_charged_nor_marked() {
+    let world = World::new(&[]);
+    world.books().declines = true;
+    assert_eq!(world.top_up().await, Some(Outcome::Declined));
+    world.books().declines = false;
+    pass(KEEP + PERIOD).await;
+    assert_eq!((world.top_up().await, take_alerts(), world.is_listed().await), (None, 1, false));
+    world.survivor.close(USER, ID, Outcome::Declined).await.unwrap();
+    assert_eq!(world.top_up().await, Some(Outcome::Declined));
+    assert_eq!(world.accounts().await, (vec![], 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn users_with_one_id_are_kept_apart() {
+    // The first sweep repeats the charges, and the second can only ask for them.
+    for delay in [PERIOD, KEY_LIFE] {
+        let world = World::new(&[Trouble::LostReply; 3]);
+        let payments = [("a:b", "c", 100), ("a", "b:c", 200), ("b", "c", 400)];
+        for (user, id, cents) in payments {
+            world.victim.top_up(user, id, cents, "visa").await.unwrap_err();
+        }
+        world.sweep_after(delay).await;
+        for (user, _, cents) in payments {
+            assert_eq!(world.balance(user).await, cents, "{user}");
+        }
+        assert_eq!(world.books().amounts(), [100, 200, 400]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn changed_retry_is_refused() {
+    let world = World::new(&[Trouble::LostReply]);
+    assert_eq!(world.top_up().await, None);
+    for (cents, card) in [(1, "visa"), (500, "other")] {
+        let error = world.victim.top_up(USER, ID, cents, card).await.unwrap_err();
+        assert!(error.is::<RequestChanged>(), "{error}");
+    }
+    assert!(!world.assert_recovers().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn webhooks_beside_a_rerun_credit_once() {
+    let world = World::new(&[Trouble::LostReply]);
+    assert_eq!(world.top_up().await, None);
+    world.store.inject(Fault::slow(HOP).always());
+    let (one, other, rerun) = tokio::join!(
+        world.victim.fulfil(USER, ID, CHARGED),
+        world.survivor.fulfil(USER, ID, CHARGED),
+        world.top_up()
+    );
+    one.and(other).unwrap();
+    assert_eq!(rerun, Some(CHARGED));
+    world.assert_paid_once().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_instance_sweeps_in_each_period() {
+    let world = World::new(&[Trouble::ServerError { has_charged: false }]);
+    assert_eq!(world.top_up().await, None);
+    for sweeps in 1..=2 {
+        world.sweep_after(PERIOD).await;
+        pass(secs(60)).await;
+        world.victim.sweep().await.unwrap();
+        assert_eq!(world.books().searches, sweeps);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn kill_at_any_moment_is_made_good() {
+    let (mut has_hit_the_gap, mut has_needed_a_person) = (false, false);
+    for hops in 0.. {
+        let world = World::new(&[]);
+        let Some(call) = world.begin(hops).await else { break };
+        world.kill(call).await;
+        has_hit_the_gap |= world.accounts().await == (vec![500], 0);
+        has_needed_a_person |= world.assert_recovers().await;
+    }
+    assert_eq!((has_hit_the_gap, has_needed_a_person), (true, !HAS_KEYS));
+}
+
+#[tokio::test(start_paused = true)]
+async fn pause_at_any_moment_is_made_good() {
+    let mut charges_at_the_pause = Vec::new();
+    for hops in 0.. {
+        let world = World::new(&[]);
+        let Some(call) = world.begin(hops).await else { break };
+        let at_the_bank = world.freeze(call).await;
+        let charges = world.books().amounts().len();
+        world.sweep_after(PERIOD).await;
+        world.top_up().await;
+        world.store.heal();
+        if let Some(call) = at_the_bank {
+            charges_at_the_pause.push(charges);
+            world.sweep_after(MAX_AGE).await;
+            assert_ne!(call.await.ok(), Some(Outcome::Declined));
+            assert!(!world.assert_recovers().await);
+        } else {
+            world.assert_recovers().await;
+        }
+    }
+    charges_at_the_pause.dedup();
+    assert_eq!(charges_at_the_pause, [0, 1], "it was paused before and after its charge");
+}
+
+#[tokio::test(start_paused = true)]
+async fn hang_up_at_any_moment_needs_no_person() {
+    for hops in 0.. {
+        let world = World::new(&[]);
+        let Some(call) = world.begin(hops).await else {
+            assert!(hops > 8, "{hops}");
+            break;
+        };
+        drop(call);
+        assert!(!world.assert_recovers().await, "{hops}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn confirmed_failover_at_any_moment_loses_no_charge() {
+    for is_killed in [false, true] {
+        for hops in 0.. {
+            let world = World::new(&[]);
+            let call = world.begin(hops).await;
+            world.store.fail_over();
+            let Some(call) = call else {
+                assert!(hops > 8, "{hops}");
+                world.assert_paid_once().await;
+                break;
+            };
+            if is_killed {
+                world.kill(call).await;
+            } else {
+                assert_ne!(call.await.ok(), Some(Outcome::Declined));
+            }
+            world.assert_recovers().await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unconfirmed_failover_loses_a_charge() {
+    let world = World::confirmed_by(Confirm::none());
+    assert_eq!(world.top_up().await, Some(CHARGED));
+    world.store.fail_over();
+    world.sweep_after(PERIOD).await;
+    assert_eq!(world.accounts().await, (vec![500], 0));
+}

@@ -1,0 +1,42 @@
+//! The book's two recipes for a payment, each against the same cases.
+//!
+//! The folder `pages` has their code. Time is virtual, so they run with the book's own limits.
+
+mod bank;
+mod clock;
+mod log;
+
+/// Compiles the shared code with one `pay`. The cases are in the same module, because the pages'
+/// items are private.
+macro_rules! recipe {
+    ($name:ident, $pay:literal, $has_keys:literal) => {
+        mod $name {
+            /// Whether the recipe needs a bank that honours idempotency keys.
+            const HAS_KEYS: bool = $has_keys;
+
+            include!("pages/shared.rs");
+            include!($pay);
+            include!("world.rs");
+            include!("cases.rs");
+        }
+    };
+}
+
+recipe!(with_keys, "pages/with_keys.rs", true);
+recipe!(without_keys, "pages/without_keys.rs", false);
+
+#[test]
+fn recipes_are_those_of_the_pages() {
+    let tutorial = include_str!("../../../../../../docs/tutorial/payment.md");
+    let guide = include_str!("../../../../../../docs/guide/once.md");
+    for (page, code) in [
+        (tutorial, include_str!("pages/shared.rs")),
+        (tutorial, include_str!("pages/with_keys.rs")),
+        (guide, include_str!("pages/without_keys.rs")),
+    ] {
+        let (_comment, code) = code.split_once('\n').unwrap();
+        for item in code.split_inclusive("\n}\n") {
+            assert!(page.contains(item), "the page lacks this code:{item}");
+        }
+    }
+}

@@ -1,0 +1,26 @@
+// The payment of `docs/tutorial/payment.md`, word for word.
+
+impl Wallets {
+    #[run_once(
+        key = "topup:{user}:{id}",
+        using = self.client,
+        keep = "7d",
+        rerun_unknown = true,
+        on_cancel = finish_on_clone,
+        attempt = attempt
+    )]
+    async fn pay(&self, user: String, id: String) -> Result<Outcome> {
+        let request = self.load(&user, &id).await?;
+        let outcome = if request.age() < MAX_AGE {
+            attempt.mark_unknown(); // From here on, an error leaves the payment to the sweep.
+            match self.charge(&request).await {
+                Err(error) if attempt.is_rerun() => self.ask(&request).await.context(error)?,
+                answer => answer?,
+            }
+        } else {
+            self.ask(&request).await?
+        };
+        self.fulfil(&user, &id, outcome).await?;
+        Ok(outcome)
+    }
+}

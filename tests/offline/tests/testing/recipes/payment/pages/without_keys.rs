@@ -1,0 +1,23 @@
+// The payment of `docs/guide/once.md`, word for word.
+
+impl Wallets {
+    #[run_once(
+        key = "topup:{user}:{id}",
+        using = self.client,
+        keep = "7d",
+        rerun_unknown = true,
+        on_cancel = finish_on_clone,
+        attempt = attempt
+    )]
+    async fn pay(&self, user: String, id: String) -> Result<Outcome> {
+        let request = self.load(&user, &id).await?;
+        let outcome = if request.age() < MAX_AGE && !attempt.is_rerun() {
+            attempt.mark_unknown(); // From here on, no other run charges.
+            self.charge(&request).await?
+        } else {
+            self.ask(&request).await?
+        };
+        self.fulfil(&user, &id, outcome).await?;
+        Ok(outcome)
+    }
+}

@@ -1,0 +1,167 @@
+// What the pages' code needs around it: its imports, a bank, and two instances on one store.
+
+use std::{pin::Pin, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+use serde::{Deserialize, Serialize};
+use tairlock::{
+    Client, Confirm, KeyBuilder, distributed_lock, optimistic_retry, run_once,
+    testing::{Fault, TestStore},
+};
+use tokio::time::timeout;
+
+use super::{
+    bank::{Books, HOP, KEY_LIFE, Provider, Trouble},
+    clock::SystemTime,
+    log::take_alerts,
+};
+use crate::{recipes::pass, secs};
+
+const USER: &str = "eu:{ada}";
+const ID: &str = "urn:uuid:42%";
+const CHARGED: Outcome = Outcome::Charged { cents: 500 };
+/// A little more than the sweep's `min_hold`.
+const PERIOD: Duration = secs(301);
+const KEEP: Duration = secs(7 * 24 * 3600);
+
+#[derive(Clone)]
+struct Bank(Provider);
+
+impl Bank {
+    async fn charge(&self, request: &Request) -> Result<Outcome> {
+        let charged = self.0.charge(&request.reference, request.cents).await?;
+        Ok(charged.map_or(Outcome::Declined, |cents| Outcome::Charged { cents }))
+    }
+
+    async fn find_charge(&self, reference: &str) -> Result<Option<u64>> {
+        Ok(self.0.search(reference).await)
+    }
+}
+
+type Call = Pin<Box<dyn Future<Output = Result<Outcome>> + Send>>;
+
+struct World {
+    store: TestStore,
+    /// The instance that is killed or paused.
+    victim: Wallets,
+    survivor: Wallets,
+}
+
+impl World {
+    fn new(troubles: &[Trouble]) -> Self {
+        let world = Self::confirmed_by(Confirm::replicas(1));
+        world.books().troubles.extend(troubles);
+        world
+    }
+
+    /// The recipes must not depend on `confirm_writes`, so that is off.
+    fn confirmed_by(confirm: Confirm) -> Self {
+        take_alerts();
+        let (store, provider) = (TestStore::with_tokio_time(), Provider::default());
+        store.replicate();
+        store.check_slots();
+        provider.books().honours_keys = HAS_KEYS;
+        let [victim, survivor] = ["victim", "survivor"].map(|name| Wallets {
+            client: store
+                .machine_with(name, |client| client.confirm(confirm).confirm_writes(false)),
+            bank: Bank(provider.clone()),
+        });
+        Self { store, victim, survivor }
+    }
+
+    fn books(&self) -> std::sync::MutexGuard<'_, Books> {
+        self.survivor.bank.0.books()
+    }
+
+    async fn top_up(&self) -> Option<Outcome> {
+        self.survivor.top_up(USER, ID, 500, "visa").await.ok()
+    }
+
+    /// Runs the victim's top-up for `hops` messages. Returns `None` if it has ended by then.
+    async fn begin(&self, hops: u32) -> Option<Call> {
+        self.store.inject(Fault::slow(HOP).from_machine("victim").always());
+        let victim = self.victim.clone();
+        let mut call: Call = Box::pin(async move { victim.top_up(USER, ID, 500, "visa").await });
+        let ended = timeout(HOP * hops + HOP / 2, &mut call).await;
+        self.store.heal();
+        ended.is_err().then_some(call)
+    }
+
+    /// Cuts the victim off from the store. Returns its call if that is at the bank, where it stands
+    /// still until it is polled again. Anywhere else it runs into the outage, which looks the same
+    /// to others, because the store's clock would wait for a command that nobody polls.
+    async fn freeze(&self, mut call: Call) -> Option<Call> {
+        self.store.inject(Fault::outage().from_machine("victim"));
+        while !self.books().has_caller {
+            if timeout(HOP / 2, &mut call).await.is_ok() {
+                return None;
+            }
+        }
+        Some(call)
+    }
+
+    /// A process that is killed runs no destructor, and never reaches the store again.
+    async fn kill(&self, call: Call) {
+        std::mem::forget(self.freeze(call).await);
+        // Its retries would otherwise fill hours of virtual time.
+        self.victim.client.close().await;
+    }
+
+    async fn sweep_after(&self, time: Duration) {
+        pass(time).await;
+        self.survivor.sweep().await.unwrap();
+    }
+
+    async fn balance(&self, user: &str) -> u64 {
+        let key = KeyBuilder::new().literal("{").value(user).literal("}:wallet");
+        let wallet = self.survivor.client.versioned(key).read().await.unwrap();
+        wallet.map_or(0, |wallet| wallet.value)
+    }
+
+    /// Returns the amounts that the bank has charged, and the user's balance.
+    async fn accounts(&self) -> (Vec<u64>, u64) {
+        let balance = self.balance(USER).await;
+        (self.books().amounts(), balance)
+    }
+
+    async fn is_listed(&self) -> bool {
+        let mut runs = self.survivor.client.unknown_runs::<Outcome>("*");
+        runs.next_page().await.unwrap().is_some()
+    }
+
+    /// The credit must be there before the customer returns.
+    async fn assert_paid_once(&self) {
+        assert_eq!(self.accounts().await, (vec![500], 500));
+        assert!(!self.is_listed().await);
+        assert_eq!(self.top_up().await, Some(CHARGED));
+        assert_eq!(self.accounts().await, (vec![500], 500));
+    }
+
+    /// The payment is pending without a charge, and alerts until a person closes it.
+    async fn assert_needs_a_person(&self) {
+        take_alerts();
+        for time in [ALERT_AGE, PERIOD, MAX_AGE] {
+            self.sweep_after(time).await;
+            assert_eq!(take_alerts(), 1);
+        }
+        self.survivor.close(USER, ID, Outcome::Declined).await.unwrap();
+        self.sweep_after(PERIOD).await;
+        assert_eq!((self.top_up().await, take_alerts()), (Some(Outcome::Declined), 0));
+        assert_eq!(self.accounts().await, (vec![], 0));
+    }
+
+    /// Sweeps, and then lets the customer return. Returns whether the payment has needed a person.
+    async fn assert_recovers(&self) -> bool {
+        self.sweep_after(PERIOD).await;
+        let (charges, balance) = self.accounts().await;
+        assert_eq!(charges.iter().sum::<u64>(), balance, "the sweep alone credits each charge");
+        let is_pending = self.top_up().await.is_none();
+        if is_pending {
+            assert!(!HAS_KEYS, "a repetition finishes it");
+            self.assert_needs_a_person().await;
+        } else {
+            self.assert_paid_once().await;
+        }
+        is_pending
+    }
+}
