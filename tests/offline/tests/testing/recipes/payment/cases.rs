@@ -191,7 +191,8 @@ async fn one_instance_sweeps_in_each_period() {
     for sweeps in 1..=2 {
         world.sweep_after(PERIOD).await;
         pass(secs(60)).await;
-        world.victim.sweep().await.unwrap();
+        let other = world.victim.clone();
+        tokio::spawn(async move { other.sweep().await }).await.unwrap().unwrap();
         assert_eq!(world.books().searches, sweeps);
     }
 }
@@ -275,4 +276,19 @@ async fn unconfirmed_failover_loses_a_charge() {
     world.store.fail_over();
     world.sweep_after(PERIOD).await;
     assert_eq!(world.accounts().await, (vec![500], 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreadable_request_alerts_and_an_outage_does_not() {
+    let world = World::new(&[Trouble::LostReply]);
+    assert_eq!(world.top_up().await, None);
+    world.store.inject(Fault::outage());
+    world.victim.finish(USER, ID).await.unwrap_err();
+    assert_eq!(take_alerts(), 0);
+
+    world.store.heal();
+    let key = KeyBuilder::new().literal("{").value(USER).literal("}:request:").value(ID);
+    world.survivor.client.versioned::<u32>(key).overwrite(&0).await.unwrap();
+    world.sweep_after(PERIOD).await;
+    assert_eq!(take_alerts(), 1);
 }

@@ -105,8 +105,12 @@ impl Wallets {
 impl Wallets {
     async fn finish(&self, user: &str, id: &str) -> Result<Outcome> {
         let outcome = self.pay(user.to_owned(), id.to_owned()).await;
-        if outcome.is_err() && self.load(user, id).await?.age() > ALERT_AGE {
-            tracing::error!(user, id, "a payment is overdue");
+        if outcome.is_err() {
+            match self.load(user, id).await {
+                Ok(request) if request.age() < ALERT_AGE => {}
+                Err(error) if error.downcast_ref().is_some_and(tairlock::Error::is_transient) => {}
+                _ => tracing::error!(user, id, "a payment is overdue"),
+            }
         }
         outcome
     }
