@@ -45,7 +45,7 @@ pub struct ValueAccess<A: Accessible = ValueOp> {
     confirm: Option<WriteConfirm>,
     /// Keeps the [`Patience`] of a confirmed write alive.
     caller: Option<Arc<()>>,
-    /// Whether the last write of the update has met a conflict.
+    /// Whether a recent write of the value has met a conflict.
     follows_conflict: bool,
     /// Whether reads go unconfirmed, because the user may not write the barrier.
     lacks_barrier: bool,
@@ -143,7 +143,7 @@ impl<A: Accessible> ValueAccess<A> {
         self
     }
 
-    /// Sets whether the last write has met a conflict. The next conflict then comes without a wait for replicas, which would
+    /// Sets whether a recent write has met a conflict. The next conflict then comes without a wait for replicas, which would
     /// make the value that it carries stale, and so cause another one.
     #[must_use]
     pub(crate) const fn after_conflict(mut self, follows_conflict: bool) -> Self {

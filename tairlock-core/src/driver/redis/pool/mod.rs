@@ -61,6 +61,8 @@ struct State {
     patient: usize,
     /// The last time that a connection came back in working order while jobs waited.
     progress_at: Timestamp,
+    /// The connections, whose replies show the progress of operations with several round trips.
+    connections: Vec<Weak<RedisConnection>>,
     /// Whether a signal has interrupted a read. The program's threads then leave the sockets to the pool's own, because the
     /// kernel restarts no read with a timeout, and each further signal would cost a connection and a reply.
     has_signals: bool,
@@ -102,6 +104,7 @@ impl Pool {
             opening: 0,
             patient: 0,
             progress_at: Timestamp::default(),
+            connections: Vec::new(),
             has_signals: false,
         });
         let (endpoint, open) = (Arc::clone(endpoint), Arc::new(()));
@@ -182,12 +185,15 @@ impl Pool {
             if let Some(outcome) = timeout(self.endpoint.io(), remaining, outcome).await {
                 return outcome;
             }
+            let last_reply = self.last_reply();
             let mut state = lock(&self.state);
             let deadline = match (ticket.sent_at(), kind) {
                 // Each step has a timeout. A caller that left earlier would try again with its token, and the rollback of
                 // this attempt would then delete that grant.
                 (Some(_), Kind::Confirmed(..) | Kind::Patient(..)) => Timestamp::NEVER,
                 (Some(sent_at), _) => sent_at + limit,
+                (None, Kind::Op) => queued_at.max(state.progress_at).max(last_reply) + limit,
+                // The replies to a `WAIT` that is repeated are no progress.
                 (None, _) => queued_at.max(state.progress_at) + limit,
             };
             remaining = deadline.since(self.endpoint.now());
@@ -201,6 +207,17 @@ impl Pool {
                 return Err(BackendError::ambiguous(BackendErrorKind::Timeout, text));
             }
         }
+    }
+
+    fn last_reply(&self) -> Timestamp {
+        // A copy, because the last reference closes its connection, which must not happen under the pool's lock.
+        let connections = lock(&self.state).connections.clone();
+        connections
+            .iter()
+            .filter_map(Weak::upgrade)
+            .map(|it| it.last_reply())
+            .max()
+            .unwrap_or_default()
     }
 
     /// Starts the tasks that the jobs need.
@@ -257,6 +274,9 @@ impl Pool {
                     return Err(BackendError::new(BackendErrorKind::Unreachable, text));
                 }
             };
+            let mut state = lock(&self.state);
+            state.connections.retain(|it| it.strong_count() > 0);
+            state.connections.push(Arc::downgrade(&connection));
             **slot = Some(Pooled { connection, _open: Arc::clone(&self.open) });
         }
         Ok(slot)

@@ -32,6 +32,8 @@ const FIRST_NOTICE: Duration = Duration::from_millis(20);
 const MAX_NOTICE: Duration = Duration::from_millis(500);
 /// The pause after conflicts in the client's own slice: the last one may end a little late.
 const OVERLAP: Duration = Duration::from_micros(500);
+/// The time for which a conflict makes the next one likely.
+const RECENT: Duration = Duration::from_millis(500);
 /// The least writes and the least time between two checks for a claim.
 const WRITES_BEFORE_CHECK: u32 = 32;
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -41,6 +43,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) struct Conflicts {
     /// The pauses since the last commit.
     pauses: Option<ConflictPauses>,
+    /// The time until which the last conflict counts as recent.
+    contended_until: Timestamp,
     /// The time of the last conflict, if the next write follows it at once. A request ahead of that would make it stale.
     fresh_since: Option<Timestamp>,
     /// The time that the last such attempt took, and the part of it that was computation.
@@ -131,6 +135,7 @@ impl Conflicts {
         now: Timestamp,
     ) -> Duration {
         self.end_attempt(now);
+        self.contended_until = now + RECENT;
         let loser = self.loser.get_or_insert(Loser { sequence, conflicts: 0, claims: 0 });
         loser.conflicts += 1;
         let needs_slice =
@@ -145,9 +150,9 @@ impl Conflicts {
         pause
     }
 
-    /// Returns whether a write has met a conflict since the last commit.
-    pub(super) const fn is_losing(&self) -> bool {
-        self.pauses.is_some()
+    /// Returns whether a write has met a conflict since the last commit, or a moment ago, so that the next one may well do so.
+    pub(super) fn is_contended(&self, now: Timestamp) -> bool {
+        self.pauses.is_some() || now < self.contended_until
     }
 
     pub(super) const fn is_pause_deferred(&self) -> bool {

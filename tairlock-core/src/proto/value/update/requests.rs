@@ -180,7 +180,7 @@ impl UpdateQueue {
         let first = group.members.first().map_or(InitialVersion::Clock, |it| it.caller.terms.first);
         let access = ValueAccess::new(op, sender.timeout, deadline, sender.random.next(), now)
             .confirmed(group.confirm())
-            .after_conflict(self.conflicts.is_losing())
+            .after_conflict(self.conflicts.is_contended(now))
             .beginning_at(first);
         let claim =
             group.has_changes.then(|| self.conflicts.claim_use(group.oldest(), now)).flatten();

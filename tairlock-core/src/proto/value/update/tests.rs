@@ -191,3 +191,13 @@ fn write_waits_for_its_slice_or_else_its_pause() {
         }
     }
 }
+
+#[test]
+fn value_is_contended_until_a_commit_and_for_a_moment_after_its_conflict() {
+    let mut conflicts = Conflicts::default();
+    assert!(!conflicts.is_contended(at(0)));
+    conflicts.on_conflict(0, &mut SplitMix64(0), at(0));
+    assert!(conflicts.is_contended(at(5_000)));
+    conflicts.on_committed(at(10));
+    assert_eq!([499, 500].map(|now| conflicts.is_contended(at(now))), [true, false]);
+}
