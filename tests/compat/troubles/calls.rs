@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use super::{
     api::{Client, Confirm, Error, LockGuard, Values},
     request, sleep,
-    table::{CLIENTS, Work, ms},
+    table::{Work, ms},
 };
 
 /// Makes the call `number` of `work`. An error, a lost lease and a wrong result are all an `Err`.
@@ -26,7 +26,7 @@ pub(crate) async fn make(
 }
 
 async fn call(client: &Client, work: Work, number: u32, wait: Duration) -> Result<()> {
-    let (own, shared) = (format!("{{{work:?}{number}}}"), format!("{work:?}{}", number / CLIENTS));
+    let (own, shared) = (format!("{{{work:?}{number}}}"), format!("{work:?}{}", number / 2));
     let value = |key: &str| client.versioned::<i64>(key).default(0);
     match work {
         Work::Lock => hold(done!(client.lock(own).wait(wait).acquire())?, ms(0)).await?,
@@ -39,7 +39,7 @@ async fn call(client: &Client, work: Work, number: u32, wait: Duration) -> Resul
         }
         Work::Lease => hold(done!(client.lock(own).wait(wait).acquire())?, ms(11_000)).await?,
         Work::Permit => {
-            let permit = client.semaphore(shared, CLIENTS).permits(1).wait(wait);
+            let permit = client.semaphore(shared, 2).permits(1).wait(wait);
             hold(done!(permit.acquire())?, ms(300)).await?;
         }
         Work::Election => {
@@ -55,7 +55,7 @@ async fn call(client: &Client, work: Work, number: u32, wait: Duration) -> Resul
         }
         Work::ContendedUpdate => {
             let count = done!(value(&shared).update(add))?;
-            ensure!(count <= CLIENTS.into(), "an update was applied twice");
+            ensure!(count <= 2, "an update was applied twice");
         }
         Work::HotUpdate => {
             done!(value("hot").max_attempts(5).confirm(Confirm::replicas(1)).update(add))?;

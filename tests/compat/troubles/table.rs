@@ -12,7 +12,7 @@ pub(crate) const ONSET: Duration = ms(3_000);
 pub(crate) const END: Duration = ms(9_000);
 
 /// The clients that take the calls in turn.
-pub(crate) const CLIENTS: u32 = 2;
+pub(crate) const CLIENTS: u32 = 4;
 
 /// A row. Each stays within 60 % of the timeout that applies to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +83,11 @@ impl Trouble {
         });
         let of_work = |work: Work| {
             let all = (0..).map(move |number| (work.arrival(number), work, number));
-            all.take_while(move |(at, ..)| *at < if work == Work::Lease { ONSET } else { END })
+            all.take_while(move |&(at, _, number)| match work {
+                Work::Lease => at < ONSET,
+                Work::HotUpdate => number < 100,
+                _ => at < END,
+            })
         };
         let idle = ONSET - ms(2_000)..ONSET + ms(500);
         let mut calls: Vec<_> = works.flat_map(of_work).collect();
@@ -106,7 +110,7 @@ impl Trouble {
 pub(crate) enum Work {
     Lock,
     TryLock,
-    /// Both clients want one lock at the same time.
+    /// Two clients want one lock at the same time.
     BusyLock,
     /// A lock that is held for longer than its TTL, and so throughout the trouble.
     Lease,
@@ -114,9 +118,9 @@ pub(crate) enum Work {
     Election,
     /// A value is created, updated and removed.
     Update,
-    /// Both clients update one value at the same time.
+    /// Two clients update one value at the same time.
     ContendedUpdate,
-    /// Both update one value all the time, with five attempts for each update.
+    /// All clients together update one value 100 times, with five attempts for each update.
     HotUpdate,
     Transfer,
     /// A run of `once` that works for a while, and then writes a value.
@@ -146,9 +150,9 @@ impl Work {
         let regular = match self {
             Self::Lock => ms(40) * number,
             Self::TryLock => ms(100) * number,
-            Self::BusyLock | Self::ContendedUpdate => ms(500) * (number / CLIENTS),
+            Self::BusyLock | Self::ContendedUpdate => ms(500) * (number / 2),
             // Every fifth one meets the next.
-            Self::HotUpdate => ms(15) * (number - number / 5),
+            Self::HotUpdate => ONSET + ms(15) * (number - number / 5),
             _ => ms(250) * number,
         };
         regular + ms(19) * self as u32

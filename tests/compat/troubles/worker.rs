@@ -68,7 +68,8 @@ async fn in_tasks(trouble: Trouble, calls: Calls) -> Result<Row> {
             sleep(ONSET).await;
             while began.elapsed() < END {
                 thread::sleep(trouble.time());
-                sleep(ms(1)).await;
+                // All tasks that are ready get their turn, so none is polled later than that.
+                sleep(ms(50)).await;
             }
         });
     }

@@ -22,7 +22,7 @@ for_either_driver!(
     all_replicas_confirm_in_one_round_trip,
 );
 
-const CONFIRM: Confirm = Confirm::degrading_after(1, Duration::from_secs(600));
+pub(crate) const CONFIRM: Confirm = Confirm::degrading_after(1, Duration::from_secs(600));
 const RECORD: &str = "tairlock:replicas";
 const IN_GRACE: &str = "for the whole grace period";
 
@@ -40,12 +40,12 @@ fn servers() -> Replicated {
     Replicated::start(Server::redis7, 1).expect("servers")
 }
 
-fn send(server: &Server, line: &str) {
+pub(crate) fn send(server: &Server, line: &str) {
     let words: Vec<_> = line.split(' ').collect();
     redis::Cmd::new().arg(words).exec(&mut server.cli()).expect(line);
 }
 
-fn await_no_replica(primary: &Server) {
+pub(crate) fn await_no_replica(primary: &Server) {
     wait_until("the link has closed", || {
         let info = cmd("INFO").arg("replication").query::<String>(&mut primary.cli());
         info.expect("INFO").contains("connected_slaves:0")
@@ -53,18 +53,18 @@ fn await_no_replica(primary: &Server) {
 }
 
 /// Lets the grace period pass while no client looks.
-fn pass_grace_period(primary: &Server) {
+pub(crate) fn pass_grace_period(primary: &Server) {
     for field in ["since", "seen"] {
         send(primary, &format!("HINCRBY {RECORD} {field} -600000000"));
     }
 }
 
-fn grant(client: &dyn TestClient, key: &str) {
+pub(crate) fn grant(client: &dyn TestClient, key: &str) {
     _ = take(client, &LockOptions::new(key).ttl(600_000).wait(30_000)).release().expect("released");
 }
 
 #[track_caller]
-fn refusal(client: &dyn TestClient, key: &str) -> String {
+pub(crate) fn refusal(client: &dyn TestClient, key: &str) -> String {
     let error = client.acquire(&LockOptions::new(key).ttl(600_000)).map(drop).expect_err("refused");
     assert!(matches!(error, Error::NotReplicated { acked: 0, required: 1, .. }), "{error}");
     error.to_string()

@@ -23,12 +23,14 @@ mod queue;
 mod quorum;
 mod quorum_faults;
 mod quorum_releases;
+mod replaced_primary;
 mod resharding;
 mod round_trips;
 mod sentinel;
 mod startup;
 #[cfg(feature = "tls")]
 mod tls;
+mod troubles;
 
 use std::{fmt::Debug, time::Duration};
 

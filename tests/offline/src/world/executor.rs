@@ -71,7 +71,7 @@ pub fn simulate<T: 'static>(seed: u64, main: impl Future<Output = T> + 'static) 
             let timer = TIMERS.with_borrow_mut(BTreeMap::pop_first);
             let ((at, _), waker) = timer.unwrap_or_else(|| panic!("seed {seed} waits for ever"));
             assert!(at < LONGEST_RUN, "seed {seed} does not end");
-            NOW.set(at);
+            NOW.set(at.max(before));
             waker.wake();
         }
         polls = if now() == before { polls + 1 } else { 0 };
@@ -149,6 +149,11 @@ pub fn spawn<F: Future + 'static>(future: F) -> impl Future<Output = F::Output> 
     let (sender, receiver) = oneshot::channel();
     detach(async move { _ = sender.send(future.await) });
     async { receiver.await.expect("a task lives as long as its world") }
+}
+
+/// Lets `time` pass in which no other task is polled, as on a starved processor.
+pub fn compute(time: Duration) {
+    NOW.set(now() + time);
 }
 
 /// Sleeps for `time` of true time.

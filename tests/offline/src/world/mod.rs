@@ -14,7 +14,7 @@ mod server;
 pub use capacity::set_capacity;
 pub use clock::Drift;
 pub use events::{Event, Execution, Reply, Request, observe, observe_all};
-pub use executor::{now, random, simulate, sleep, sleep_until, spawn, timeout};
+pub use executor::{compute, now, random, simulate, sleep, sleep_until, spawn, timeout};
 pub use faults::{Fault, Faults, set_faults};
 pub use machine::{Condition, Machine, Setup};
 pub use server::{Server, server};

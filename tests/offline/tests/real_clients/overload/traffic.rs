@@ -1,6 +1,11 @@
 //! Steady traffic of two clients through a fault of a small server, and bursts on a healthy one.
 
-use tairlock_offline::world::{Machine, now, server, set_capacity, simulate, sleep, spawn};
+use std::{future::poll_fn, pin::pin};
+
+use futures_util::future::join_all;
+use tairlock_offline::world::{
+    Machine, compute, now, server, set_capacity, simulate, sleep, sleep_until, spawn,
+};
 
 use super::{Call, offer, set_round_trip};
 use crate::ms;
@@ -51,6 +56,30 @@ fn backlog_of_locks_and_updates_drains() {
     ] {
         assert_eq!(served(call, incident, 30), 300, "{call:?}");
     }
+}
+
+/// The wake-ups of the calls that waited for a place kept the processor from the replies.
+#[test]
+fn backlog_drains_on_a_starved_processor() {
+    simulate(0, async {
+        set_capacity(200);
+        let client = Machine::new("a").client;
+        let start = |(number, at)| {
+            let call = Call::Lock.make(client.clone(), number);
+            spawn(async move {
+                sleep_until(at).await;
+                let mut call = pin!(call);
+                let starved = poll_fn(|cx| {
+                    compute(ms(1));
+                    call.as_mut().poll(cx)
+                });
+                starved.await
+            })
+        };
+        let (steady, burst) = ((0..2_000).map(|it| ms(20) * it), (0..900).map(|it| ms(2) * it));
+        let ends = join_all((0..).zip(steady.chain(burst)).map(start)).await;
+        assert_eq!(ends[1_250..1_500].iter().flatten().count(), 250);
+    });
 }
 
 #[test]

@@ -60,7 +60,9 @@ async fn run(program: Program, is_traced: bool) -> Result<Tally, String> {
     set_faults(Faults { latency, longest: ms(1_500), may_double, ..faults });
 
     let name = |machine: usize| format!("machine {machine}");
-    let options = |it: ClientBuilder| if has_replica { it.confirm(Server::CONFIRM) } else { it };
+    // Values without marks depend most on the longer wait that only the default timeout has.
+    let confirm = if program.has_marks { Server::CONFIRM } else { tairlock::Confirm::replicas(1) };
+    let options = |it: ClientBuilder| if has_replica { it.confirm(confirm) } else { it };
     let machines: Vec<_> = (0..MACHINES)
         .map(|at| Machine::with(&name(at), options).client)
         .map(|client| Caller {

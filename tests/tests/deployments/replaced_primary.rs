@@ -1,0 +1,156 @@
+//! An endpoint leads new connections to the promoted replica, while old ones stay on the replaced primary.
+
+use std::thread;
+
+use tairlock_tests::{
+    Server,
+    driver::{Driver, LockOptions, OnceOptions, TestClient},
+    real_time::wait_until,
+    test_server::Endpoint,
+};
+
+use crate::{
+    degrading::{CONFIRM, await_no_replica, grant, pass_grace_period, refusal},
+    for_either_driver, patient, push, take,
+    troubles::{Relayed, value},
+};
+
+for_either_driver!(
+    waiting_calls_move_during_the_period,
+    wait_across_the_end_of_the_period_moves,
+    client_that_was_idle_for_the_period_moves,
+    dead_replica_costs_no_connection,
+    alternating_endpoint_moves_no_client_back,
+);
+
+/// Promotes the replica. It is older than the grace period, which begins on the replaced primary.
+fn promote(driver: &dyn Driver, it: &Relayed) {
+    it.servers.await_sync().expect("in sync");
+    it.servers.promote(0).expect("promoted");
+    await_no_replica(it.servers.primary());
+    for server in [it.servers.primary(), it.servers.replica(0)] {
+        let lock = LockOptions::new("census").ttl(600_000);
+        let hasty = CONFIRM.timeout(std::time::Duration::from_millis(1));
+        assert!(direct(driver, server).acquire(&lock.confirm(hasty)).is_err());
+    }
+    pass_grace_period(it.servers.replica(0));
+}
+
+fn direct(driver: &dyn Driver, server: &Server) -> Box<dyn TestClient> {
+    patient(driver, Endpoint::Url(server.url()))
+}
+
+fn credit(client: &dyn TestClient) {
+    client.value(&value("v")).update(&mut push).expect("a credit");
+}
+
+/// Returns who has charged the order.
+fn pay(client: &dyn TestClient, payer: &[u8]) -> Vec<u8> {
+    let paid = client.once(&OnceOptions::new("order"), &mut |_| Ok(payer.to_vec()));
+    paid.expect("a payment").expect("a result")
+}
+
+/// Asserts that the new primary has one credit, and does not charge the order again.
+#[track_caller]
+fn assert_survived(driver: &dyn Driver, it: &Relayed) {
+    let other = direct(driver, it.servers.replica(0));
+    assert_eq!(other.value(&value("v")).read().expect("a read").expect("a value").value, b"x");
+    assert_eq!(pay(&*other, b"second"), b"first");
+}
+
+fn waiting_calls_move_during_the_period(driver: &dyn Driver) {
+    let it = Relayed::start();
+    let client = it.client(driver, CONFIRM);
+    promote(driver, &it);
+    thread::scope(|scope| {
+        scope.spawn(|| credit(&*client));
+        scope.spawn(|| pay(&*client, b"first"));
+        // The first probe finds the old primary.
+        it.await_more("WAIT 1", 8);
+        it.proxy.retarget(it.servers.replica(0).addr());
+    });
+    assert_survived(driver, &it);
+}
+
+fn wait_across_the_end_of_the_period_moves(driver: &dyn Driver) {
+    let it = Relayed::start();
+    let client = it.client(driver, CONFIRM);
+    promote(driver, &it);
+    thread::scope(|scope| {
+        scope.spawn(|| credit(&*client));
+        it.await_more("WAIT 1", 4);
+        it.proxy.retarget(it.servers.replica(0).addr());
+        end_grace_period(it.servers.primary());
+    });
+    pay(&*client, b"first");
+    assert_survived(driver, &it);
+}
+
+/// Lets the period end at this very moment, and so after the last probe.
+fn end_grace_period(primary: &Server) {
+    let script = "local now = redis.call('TIME') \
+        redis.call('HSET', KEYS[1], 'since', string.format('%d%06d', now[1] - 600, now[2]))";
+    let mut end = redis::cmd("EVAL");
+    end.arg(script).arg(1).arg("tairlock:replicas").exec(&mut primary.cli()).expect("a record");
+}
+
+fn client_that_was_idle_for_the_period_moves(driver: &dyn Driver) {
+    let it = Relayed::start();
+    let client = it.client(driver, CONFIRM);
+    promote(driver, &it);
+    it.proxy.retarget(it.servers.replica(0).addr());
+    end_grace_period(it.servers.primary());
+    pay(&*client, b"first");
+    credit(&*client);
+    assert_survived(driver, &it);
+}
+
+fn dead_replica_costs_no_connection(driver: &dyn Driver) {
+    for refuses_probes in [false, true] {
+        let mut it = Relayed::start();
+        let client = it.client(driver, CONFIRM);
+        let guard = take(&*client, &LockOptions::new("job").ttl(600_000).wait(30_000));
+        it.servers.replica_mut(0).kill();
+        it.proxy.refuse(refuses_probes);
+        let probes = || it.proxy.accepted() + it.proxy.refused();
+        thread::scope(|scope| {
+            scope.spawn(|| credit(&*client));
+            it.await_more("WAIT 1", 4);
+            let before = probes();
+            wait_until("another probe", || probes() > before);
+            end_grace_period(it.servers.primary());
+        });
+        assert!(guard.release().expect("a release").was_held());
+        let before = probes();
+        (0..20).for_each(|_| credit(&*client));
+        assert!(probes() - before < 5, "the probes end with the period");
+        assert_one_connection_has_waited(&it);
+    }
+}
+
+#[track_caller]
+fn assert_one_connection_has_waited(it: &Relayed) {
+    let commands = it.proxy.commands();
+    let mut connections: Vec<_> =
+        commands.iter().filter(|it| it.is("ROLE")).map(|it| it.connection).collect();
+    connections.dedup();
+    assert_eq!(connections.len(), 1);
+}
+
+fn alternating_endpoint_moves_no_client_back(driver: &dyn Driver) {
+    let it = Relayed::start();
+    promote(driver, &it);
+    it.proxy.retarget(it.servers.replica(0).addr());
+    let client = it.client(driver, CONFIRM);
+    it.proxy.retarget(it.servers.primary().addr());
+    // The new primary begins a period of its own, in which the probes reach the old one.
+    crate::degrading::send(it.servers.replica(0), "DEL tairlock:replicas");
+    wait_until("a probe", || !refusal(&*client, "k").is_empty() && it.proxy.count("INFO") > 0);
+    [it.servers.primary(), it.servers.replica(0)].into_iter().for_each(end_grace_period);
+    credit(&*client);
+    assert_one_connection_has_waited(&it);
+    it.proxy.retarget(it.servers.replica(0).addr());
+    grant(&*client, "k");
+    pay(&*client, b"first");
+    assert_survived(driver, &it);
+}
