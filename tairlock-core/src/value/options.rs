@@ -190,7 +190,7 @@ macro_rules! __versioned_options {
         /// Sets how long an update may take, its wait in the client's local queue included.
         ///
         /// Defaults to 5 s. Zero is rejected before a command is sent. A server that does not reply can extend an
-        /// update by one response timeout. A slow server can extend it by two: those of a read and of a write.
+        /// update by one response timeout. A slow server can extend it by the replies to a read and a write.
         pub fn timeout(self, timeout: ::core::time::Duration) -> Self {
             self.set(|request| request.timeout(timeout))
         }
@@ -202,11 +202,11 @@ macro_rules! __versioned_options {
         /// it defaults to none, or with [`confirm_writes`](crate::ClientBuilder::confirm_writes) to
         /// that of the client. [`Confirm::none`](crate::Confirm::none) opts out of both.
         ///
-        /// The replicas have 1 s, unless [`Confirm::timeout`](crate::Confirm::timeout) says
-        /// otherwise. That time can be added to the update's own [`timeout`](Self::timeout), with
-        /// up to four response timeouts.
+        /// The replicas have three quarters of the update's [`timeout`](Self::timeout) and at least
+        /// 1 s, unless [`Confirm::timeout`](crate::Confirm::timeout) says otherwise. That second, or
+        /// the time that you set, can be added to the `timeout`, with up to four response timeouts.
         ///
-        /// If too few replicas acknowledge a write, the call uses its `timeout` to find out what
+        /// If too few replicas acknowledge a write, the call uses the rest to find out what
         /// became of it, and sends it again if a failover has lost it; `compare_and_set` and
         /// `remove` report a conflict instead. It fails with
         /// [`Error::MaybeCommitted`](crate::Error::MaybeCommitted) if the replicas stay away, or if

@@ -15,7 +15,7 @@ use crate::{
 /// [`is_held`](Self::is_held) is `false`, and [`wait_lost`](Self::wait_lost) returns the reason.
 ///
 /// A drop, in a panic too, sends the release, and waits for the reply for at most the
-/// response timeout. That includes a reconnect. If the server is down, or the reply is late, the release continues in the background. So do the
+/// response timeout for each reply. That includes a reconnect. If the server is down, or the reply is late, the release continues in the background. So do the
 /// releases of a thread that drops more than 100 guards in a row. If the process ends at once, the key expires with its TTL. [`Client::close`](crate::Client::close) waits for the releases. If
 /// [`min_hold`](crate::Lock::min_hold) is not over, the key stays for the rest of it.
 ///
@@ -151,7 +151,7 @@ impl LockGuard {
     }
 }
 
-/// The guard waits for its release for at most the response timeout; after that, the lease worker releases.
+/// The guard waits at most the response timeout for each reply to its release; after that, the lease worker releases.
 impl Drop for LockGuard {
     fn drop(&mut self) {
         block_on(&self.0.clock().clone(), self.0.release_at_drop());
