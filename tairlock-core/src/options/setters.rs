@@ -159,7 +159,8 @@ macro_rules! __lock_options {
         /// Defaults to the client's option ([`ClientBuilder::confirm`](crate::ClientBuilder::confirm)), which is none
         /// by default. With confirmation, a failover to one of these replicas does not grant a lock that is held.
         ///
-        /// If too few replicas acknowledge a grant in time, the lock is released, and the acquire fails with
+        /// If too few replicas acknowledge a grant in time, the lock is released. The acquire tries again within its
+        /// `wait`, as [`Confirm::timeout`](crate::Confirm::timeout) describes, and then fails with
         /// [`Error::NotReplicated`](crate::Error::NotReplicated). A renewal that they do not acknowledge does not
         /// extend the lease. A busy lock is reported without waiting for replicas.
         ///
