@@ -96,12 +96,18 @@ impl Trouble {
         calls
     }
 
-    /// Returns the words of `docs/reference/reliability.md` by which `work` may end with `error`.
-    fn limit(self, work: Work, error: &str) -> Option<&'static str> {
+    /// Returns the words of `docs/reference/reliability.md` by which `work` may end with `error`, if `count` calls have failed.
+    fn limit(self, work: Work, error: &str, count: usize) -> Option<&'static str> {
         let lacks_replica =
             matches!(self, Self::PausedReplica | Self::LongPausedReplica | Self::RestartedReplica);
-        (lacks_replica && work == Work::TryLock && error.starts_with("NotReplicated"))
-            .then_some("A confirmed call without a `wait` fails")
+        match (work, error.split(' ').next()?) {
+            (Work::TryLock, "NotReplicated") if lacks_replica => {
+                Some("A confirmed call without a `wait` fails")
+            }
+            // Now and then an update loses five races by chance. Stale conflicts make a quarter of them do so.
+            (Work::HotUpdate, "Exhausted") if count <= 5 => Some("Updates are not strictly fair"),
+            _ => None,
+        }
     }
 }
 
@@ -174,7 +180,8 @@ impl Row {
         let (mut text, mut is_clean) = (format!("{calls} calls"), calls > 0);
         for (&work, ends) in &self.0 {
             let errors: Vec<_> = ends.iter().filter_map(|end| end.as_ref().err()).collect();
-            let limit = |error| trouble.limit(work, error).filter(|it| manual.contains(it));
+            let limit =
+                |error| trouble.limit(work, error, errors.len()).filter(|it| manual.contains(it));
             let fault = errors.iter().find(|error| limit(error).is_none());
             is_clean &= fault.is_none();
             if let Some(error) = fault.or(errors.first()) {

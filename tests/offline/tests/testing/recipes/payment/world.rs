@@ -156,8 +156,8 @@ impl World {
         let (charges, balance) = self.accounts().await;
         assert_eq!(charges.iter().sum::<u64>(), balance, "the sweep alone credits each charge");
         let is_pending = self.top_up().await.is_none();
+        assert!(!(is_pending && HAS_KEYS), "a repetition finishes it");
         if is_pending {
-            assert!(!HAS_KEYS, "a repetition finishes it");
             self.assert_needs_a_person().await;
         } else {
             self.assert_paid_once().await;
