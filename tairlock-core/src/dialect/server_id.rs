@@ -29,10 +29,9 @@ fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
 }
 
-/// The process of a primary, and its place in the history of replication.
+/// The place of a primary in the history of replication.
 #[derive(Clone, Debug)]
 pub struct PrimaryId {
-    run: Box<str>,
     /// Its replication ID, and that of the primary which it followed before its promotion.
     term: Box<str>,
     former_term: Box<str>,
@@ -42,7 +41,7 @@ impl PrimaryId {
     /// Returns the command that asks for it.
     #[must_use]
     pub fn query() -> Batch {
-        vec![Command::new("INFO")]
+        vec![Command::new("INFO").arg("replication")]
     }
 
     /// Parses the replies to [`query`](Self::query); `None` unless the server is a primary.
@@ -52,19 +51,16 @@ impl PrimaryId {
         let info = String::from_utf8_lossy(info);
         field(&info, "role").filter(|&role| role == "master")?;
         let id = |name| field(&info, name).map(Box::from);
-        Some(Self {
-            run: id("run_id")?,
-            term: id("master_replid")?,
-            former_term: id("master_replid2")?,
-        })
+        Some(Self { term: id("master_replid")?, former_term: id("master_replid2")? })
     }
 
-    /// Returns whether this is another primary than `own`, and not the one that `own` has replaced.
+    /// Returns whether this was a replica of `own` until its promotion.
     ///
-    /// Otherwise an endpoint that alternates between the two would move a client back to the old one.
+    /// If any other primary counted, an endpoint that alternates would move a client back to the
+    /// replaced one, or to a server that has restarted empty.
     #[must_use]
-    pub fn may_replace(&self, own: &Self) -> bool {
-        self.run != own.run && self.term != own.former_term
+    pub fn has_replaced(&self, own: &Self) -> bool {
+        self.former_term == own.term
     }
 }
 

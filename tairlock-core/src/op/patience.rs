@@ -14,6 +14,7 @@ use crate::{Confirm, time::Timestamp};
 #[derive(Clone, Debug)]
 pub struct Patience {
     until: Timestamp,
+    deadline: Timestamp,
     caller: Weak<()>,
 }
 
@@ -28,8 +29,16 @@ impl Patience {
     ) -> Option<Self> {
         // After a failover, the last quarter is needed to read the value on the new primary.
         let time = deadline.since(now) / 4 * 3;
-        (!confirm.has_timeout() && time > confirm.effective_timeout())
-            .then(|| Self { until: now + time, caller: Arc::downgrade(caller) })
+        (!confirm.has_timeout() && time > confirm.effective_timeout()).then(|| Self {
+            until: now + time,
+            deadline,
+            caller: Arc::downgrade(caller),
+        })
+    }
+
+    /// Returns the end of the call.
+    pub(crate) const fn deadline(&self) -> Timestamp {
+        self.deadline
     }
 
     /// Returns the time that is left at `now`, by the client's clock.

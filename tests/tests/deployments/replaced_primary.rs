@@ -19,6 +19,8 @@ for_either_driver!(
     waiting_calls_move_during_the_period,
     wait_across_the_end_of_the_period_moves,
     client_that_was_idle_for_the_period_moves,
+    probe_that_has_failed_is_repeated,
+    empty_primary_moves_no_client,
     dead_replica_costs_no_connection,
     alternating_endpoint_moves_no_client_back,
 );
@@ -103,6 +105,33 @@ fn client_that_was_idle_for_the_period_moves(driver: &dyn Driver) {
     pay(&*client, b"first");
     credit(&*client);
     assert_survived(driver, &it);
+}
+
+fn probe_that_has_failed_is_repeated(driver: &dyn Driver) {
+    let it = Relayed::start();
+    let client = it.client(driver, CONFIRM);
+    promote(driver, &it);
+    it.proxy.refuse(true);
+    pass_grace_period(it.servers.primary());
+    grant(&*client, "k");
+    it.proxy.retarget(it.servers.replica(0).addr());
+    it.proxy.refuse(false);
+    let moved = direct(driver, it.servers.replica(0)).value(&value("w"));
+    wait_until("the client has moved", || {
+        client.value(&value("w")).overwrite(b"").is_ok() && moved.read().expect("a read").is_some()
+    });
+}
+
+fn empty_primary_moves_no_client(driver: &dyn Driver) {
+    let (mut it, empty) = (Relayed::start(), Server::redis7().start().expect("a server"));
+    let client = it.client(driver, CONFIRM);
+    it.servers.replica_mut(0).kill();
+    await_no_replica(it.servers.primary());
+    it.proxy.retarget(empty.addr());
+    refusal(&*client, "k");
+    end_grace_period(it.servers.primary());
+    credit(&*client);
+    assert_one_connection_has_waited(&it);
 }
 
 fn dead_replica_costs_no_connection(driver: &dyn Driver) {

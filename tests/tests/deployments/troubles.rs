@@ -100,7 +100,10 @@ fn write_keeps_waiting_on_its_connection(driver: &dyn Driver) {
             });
             client.value(&value("v")).update(&mut push).expect("a known outcome");
         });
-        assert!(!it.proxy.texts().iter().any(|it| it.contains("barrier")), "nothing is read back");
+        assert!(
+            !it.proxy.texts().iter().any(|it| it.contains("tairlock:barrier")),
+            "nothing is read back"
+        );
     }
 }
 
@@ -125,9 +128,8 @@ fn waiting_writes_starve_no_other_work(driver: &dyn Driver) {
             for number in 0..12 {
                 let waiting = client.value(&value(&number.to_string()));
                 writes.push(scope.spawn(move || waiting.create(b"1")));
-                if number < 8 {
-                    it.await_key(&number.to_string());
-                }
+                // From the ninth on, they join the others.
+                it.await_key(&number.to_string());
             }
             Ok(Vec::new())
         };
@@ -140,6 +142,31 @@ fn waiting_writes_starve_no_other_work(driver: &dyn Driver) {
         for write in writes {
             write.join().expect("no panic").expect("confirmed");
         }
+    });
+}
+
+#[test]
+fn waiting_writes_starve_no_write_that_needs_fewer_replicas() {
+    let it = Relayed::start();
+    let client = tairlock_sync::Client::builder().url(it.proxy.url());
+    let client = client
+        .response_timeout(HANG_TIMEOUT)
+        .connect_timeout(HANG_TIMEOUT)
+        .build()
+        .expect("a client");
+    let write = |key: u32, replicas| {
+        let value = client.versioned::<u32>(key.to_string()).timeout(Duration::from_secs(60));
+        value.confirm(Confirm::replicas(replicas)).update_or(1, |_| Ok::<_, Error>(()))
+    };
+    thread::scope(|scope| {
+        for key in 0..8 {
+            scope.spawn(move || write(key, 2).expect_err("there is one replica"));
+            it.await_key(&key.to_string());
+        }
+        write(8, 1).expect("confirmed");
+        let has_read_back = it.proxy.texts().iter().any(|it| it.contains("tairlock:barrier"));
+        client.close();
+        assert!(!has_read_back, "the others were still waiting");
     });
 }
 

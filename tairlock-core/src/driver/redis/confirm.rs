@@ -32,6 +32,8 @@ pub(super) struct ConfirmGroup<'a> {
     open: Vec<(usize, bool, ConfirmSequence)>,
     /// The earliest time of the next `WAIT`.
     next_wait: Timestamp,
+    /// Whether the last step was a `WAIT`.
+    has_waited: bool,
 }
 
 impl<'a> ConfirmGroup<'a> {
@@ -40,16 +42,32 @@ impl<'a> ConfirmGroup<'a> {
         replicas: &'a Replicas,
         ops: &[(&ConfirmedOp, bool)],
     ) -> Result<Self, BackendError> {
-        let mut open = Vec::with_capacity(ops.len());
-        for (at, (op, ask)) in ops.iter().enumerate() {
-            replicas.report_renewals(connection, op);
-            let mut sequence = connection.capabilities().confirming(op)?;
-            if connection.capabilities().is_proxy() {
-                sequence.wait_only_once(connection.now());
-            }
-            open.push((at, *ask, sequence));
+        let (open, next_wait) = (Vec::with_capacity(ops.len()), Timestamp::default());
+        let mut group = Self { connection, replicas, open, next_wait, has_waited: false };
+        ops.iter().enumerate().try_for_each(|(at, (op, ask))| group.join(at, op, *ask))?;
+        Ok(group)
+    }
+
+    /// Adds an operation, which has the place `at`.
+    pub(super) fn join(
+        &mut self,
+        at: usize,
+        op: &ConfirmedOp,
+        ask: bool,
+    ) -> Result<(), BackendError> {
+        let connection = self.connection;
+        self.replicas.report_renewals(connection, op);
+        let mut sequence = connection.capabilities().confirming(op)?;
+        if connection.capabilities().is_proxy() {
+            sequence.wait_only_once(connection.now());
         }
-        Ok(Self { connection, replicas, open, next_wait: Timestamp::default() })
+        self.open.push((at, ask, sequence));
+        Ok(())
+    }
+
+    /// Returns whether the last step was a `WAIT`, which the operations will repeat.
+    pub(super) fn keeps_waiting(&self) -> bool {
+        self.has_waited && self.open.iter().all(|(_, _, it)| it.has_kept_waiting())
     }
 
     pub(super) const fn has_ended(&self) -> bool {
@@ -59,10 +77,10 @@ impl<'a> ConfirmGroup<'a> {
     /// Sends the next writes, or the `WAIT` if all operations are at that step. That is the last one if the connection
     /// `is_needed` for other work by then, or is outdated.
     pub(super) async fn step(&mut self, is_needed: impl Fn() -> bool) -> Ended {
-        let is_written = self.writing().next().is_none();
+        self.has_waited = self.open.iter().all(|(_, _, it)| it.awaits_acks());
         let (replies, acks) =
-            if is_written { (Vec::new(), self.wait().await) } else { self.write().await };
-        if is_written && (self.connection.is_broken() || is_needed()) {
+            if self.has_waited { (Vec::new(), self.wait().await) } else { self.write().await };
+        if self.has_waited && (self.connection.is_broken() || is_needed()) {
             self.open.iter_mut().for_each(|(_, _, sequence)| sequence.stop_waiting());
         }
         let now = self.connection.now();

@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{
-        Arc, Mutex, OnceLock,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -27,8 +27,7 @@ use super::{
 use crate::{
     BackendError, BackendErrorKind, dialect,
     dialect::{
-        Batch, Capabilities, ConnectionDetection, Exchange, PrimaryId, Reply,
-        detect::with_admission_hint,
+        Batch, Capabilities, ConnectionDetection, Exchange, Reply, detect::with_admission_hint,
     },
     driver::{
         attempt::SharedAttempt,
@@ -57,8 +56,7 @@ pub struct RedisConnection {
     login: Option<Mutex<Issued>>,
     /// The server's `run_id`, in a quorum.
     server_id: Option<Box<str>>,
-    /// The server's identity, once a grace period has needed it.
-    primary_id: OnceLock<PrimaryId>,
+    checked_at: Mutex<Timestamp>,
     /// The address by which the sentinels know the server.
     primary: Option<Address>,
     /// The address of the server's name that it leads to.
@@ -102,7 +100,7 @@ impl RedisConnection {
             is_closed: AtomicBool::new(false),
             login: located.and_then(|it| it.issued.clone()).filter(Issued::expires).map(Mutex::new),
             server_id: None,
-            primary_id: OnceLock::new(),
+            checked_at: Mutex::new(endpoint.now()),
             primary: located.and_then(|it| it.primary.clone()),
             route: located.and_then(|it| it.route.clone()),
             on_invalidation: None,
@@ -246,21 +244,9 @@ impl RedisConnection {
         &self.endpoint
     }
 
-    pub(super) const fn opened_at(&self) -> Timestamp {
-        self.opened_at
-    }
-
-    /// Returns the identity of the server, if that is a primary and tells it.
-    pub(super) async fn primary_id(
-        &self,
-        deadline: Timestamp,
-    ) -> Result<Option<&PrimaryId>, BackendError> {
-        if self.primary_id.get().is_none()
-            && let Some(id) = PrimaryId::parse(&self.send(PrimaryId::query(), deadline).await?)
-        {
-            _ = self.primary_id.set(id);
-        }
-        Ok(self.primary_id.get())
+    /// Returns the last time at which the endpoint was known not to lead to a successor of this server.
+    pub(super) const fn checked_at(&self) -> &Mutex<Timestamp> {
+        &self.checked_at
     }
 
     pub(super) const fn generation(&self) -> &Generation {

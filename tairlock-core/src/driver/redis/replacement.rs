@@ -39,13 +39,15 @@ pub(super) struct ReplacementCheck {
 /// A question on a new connection.
 struct Probe {
     began: Timestamp,
+    /// Whether one after the period has reached nothing. Writes do not wait for further ones, which may time out too.
+    is_retry: bool,
     /// The primary that has answered, if any.
     reached: AttemptOutcome<Option<PrimaryId>>,
 }
 
 impl ReplacementCheck {
     /// Returns whether the writes of `connection` may go on waiting, or count after the `period`.
-    /// If the endpoint leads to another primary, all connections are outdated.
+    /// If the endpoint leads to a replica that was promoted, all connections are outdated.
     ///
     /// A probe that reaches no primary proves nothing, so a dead replica costs no connection.
     pub(super) async fn allows(
@@ -55,40 +57,43 @@ impl ReplacementCheck {
         deadline: Timestamp,
     ) -> Result<bool, BackendError> {
         let endpoint = connection.endpoint();
-        // A write counts only after a probe from beyond the period's end, because the endpoint may
-        // have moved since the last one, or while the client was idle.
-        let (max_age, limit) = match period {
-            GracePeriod::Running => (PROBE_INTERVAL, Duration::ZERO),
-            GracePeriod::Over(since) => (since, deadline.since(endpoint.now())),
-        };
-        let probe = self.probe(endpoint, max_age);
-        // A connection that was opened later knows better where the endpoint leads.
-        if connection.opened_at() <= probe.began {
+        let probe = self.probe(endpoint, period);
+        if *lock(connection.checked_at()) < probe.began {
+            let is_awaited = period != GracePeriod::Running && !probe.is_retry;
+            let limit = if is_awaited { deadline.since(endpoint.now()) } else { Duration::ZERO };
             let Some(reached) = timeout(endpoint.io(), limit, finished(&probe.reached)).await
             else {
-                return Ok(period == GracePeriod::Running);
+                return Ok(!is_awaited && !connection.is_broken());
             };
             if let Ok(Some(reached)) = reached
-                && connection
-                    .primary_id(deadline)
-                    .await?
-                    .is_some_and(|own| reached.may_replace(own))
+                && let Some(own) =
+                    PrimaryId::parse(&connection.send(PrimaryId::query(), deadline).await?)
+                && reached.has_replaced(&own)
                 && connection.generation().outdate()
             {
                 log_endpoint_moved(&endpoint.address());
             }
+            *lock(connection.checked_at()) = probe.began;
         }
         Ok(!connection.is_broken())
     }
 
-    /// Returns the last probe, or starts one in the background if that is older than `max_age`.
-    fn probe(&self, endpoint: &Arc<Endpoint>, max_age: Duration) -> Arc<Probe> {
+    /// Returns the last probe, or starts the next one in the background.
+    fn probe(&self, endpoint: &Arc<Endpoint>, period: GracePeriod) -> Arc<Probe> {
         let (mut last, began) = (lock(&self.last), endpoint.now());
-        if let Some(probe) = last.as_ref().filter(|it| began.since(it.began) <= max_age) {
+        // A write counts only after a probe from beyond the period's end, because the endpoint may
+        // have moved since the last one, or while the client was idle.
+        let max_age = if let GracePeriod::Over(since) = period { since } else { PROBE_INTERVAL };
+        let recent = last.as_ref().filter(|it| began.since(it.began) <= max_age);
+        let is_retry = recent.is_some_and(|it| {
+            began.since(it.began) > PROBE_INTERVAL
+                && matches!(it.reached.get_or_listen(), Ok(Ok(None) | Err(_)))
+        });
+        if let Some(probe) = recent.filter(|_| !is_retry) {
             return Arc::clone(probe);
         }
         let (reached, lead) = Arc::<SharedAttempt<_>>::default().join();
-        let probe = Arc::clone(last.insert(Arc::new(Probe { began, reached })));
+        let probe = Arc::clone(last.insert(Arc::new(Probe { began, is_retry, reached })));
         drop(last);
         let asked = Arc::clone(endpoint);
         endpoint.io().spawn_background(Box::pin(async move {

@@ -102,6 +102,24 @@ fn paused_replica_fails_no_call_that_can_wait() {
     assert_clean(Trouble::LongPausedReplica, &CONFIRMED);
 }
 
+/// Grants that were about to be rolled back kept each other waiting.
+#[test]
+fn dead_replica_is_not_reported_as_a_busy_lock() {
+    simulate(0, async {
+        server(0, |it| it.replicate());
+        server(0, |it| it.replica_paused_until = ms(60_000));
+        let acquire = async |name| {
+            let lock = Machine::new(name).client.lock("k").confirm(Confirm::replicas(1));
+            lock.wait(ms(8_000)).acquire().await.map(drop)
+        };
+        let ends = futures_util::future::join_all(["a", "b", "c", "d"].map(acquire)).await;
+        assert!(
+            ends.iter().all(|it| matches!(it, Err(tairlock::Error::NotReplicated { .. }))),
+            "{ends:?}"
+        );
+    });
+}
+
 #[test]
 fn judge_excuses_only_the_error_of_a_limit_that_the_manual_states() {
     for (work, error, manual, is_clean) in [

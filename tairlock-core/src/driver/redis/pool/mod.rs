@@ -8,6 +8,7 @@ mod queue;
 pub(super) mod slots;
 
 use std::{
+    collections::BTreeMap,
     fmt,
     future::poll_fn,
     sync::{Arc, Mutex, MutexGuard, Weak},
@@ -55,10 +56,11 @@ pub struct Pool {
 
 struct State {
     queue: JobQueue,
-    /// The number of [`Checkout`]s, of those among them that open a connection, and of those with patient writes.
+    /// The number of [`Checkout`]s, and of those among them that open a connection.
     busy: usize,
     opening: usize,
-    patient: usize,
+    /// The kind of each one that has patient writes.
+    patient: Vec<Kind>,
     /// The last time that a connection came back in working order while jobs waited.
     progress_at: Timestamp,
     /// The connections, whose replies show the progress of operations with several round trips.
@@ -102,7 +104,7 @@ impl Pool {
             queue,
             busy: 0,
             opening: 0,
-            patient: 0,
+            patient: Vec::new(),
             progress_at: Timestamp::default(),
             connections: Vec::new(),
             has_signals: false,
@@ -223,10 +225,15 @@ impl Pool {
     /// Starts the tasks that the jobs need.
     fn schedule(&self, mut state: MutexGuard<'_, State>) {
         let mut tasks: Vec<BoxFuture<'static, ()>> = Vec::new();
-        while state.busy < self.size || state.patient > 0 && state.busy < state.patient + RESERVE {
-            let takes_patient = state.busy < self.size;
-            let first = state.queue.ready(takes_patient).next().map(|job| job.timeout);
-            let Some((limit, pool)) = first.and_then(|limit| Some((limit, self.this.upgrade()?)))
+        while state.busy < self.size
+            || !state.patient.is_empty() && state.busy < state.patient.len() + RESERVE
+        {
+            // These need no reserve, because they can join the writes that wait.
+            let skipped = if state.busy < self.size { Vec::new() } else { state.patient.clone() };
+            let first =
+                state.queue.ready(&skipped).next().map(|job| (job.work.kind(), job.timeout));
+            let Some(((kind, limit), pool)) =
+                first.and_then(|first| Some((first, self.this.upgrade()?)))
             else {
                 break;
             };
@@ -236,15 +243,15 @@ impl Pool {
                 }
                 Some(slot) => {
                     let mut checkout = Checkout::new(pool, &mut state, Some(slot));
-                    let (jobs, keys) = state.queue.take_group(takes_patient, self.endpoint.now());
+                    let (jobs, keys) = state.queue.take_group(kind, self.endpoint.now());
                     checkout.keys = keys;
-                    checkout.is_patient = jobs.iter().any(|job| job.work.kind().is_patient());
-                    state.patient += usize::from(checkout.is_patient);
+                    checkout.patient = kind.is_patient().then_some(kind);
+                    state.patient.extend(checkout.patient);
                     tasks.push(Box::pin(checkout.send(jobs)));
                 }
                 None => {
                     let most = if self.endpoint.is_outage() { 1 } else { self.size };
-                    if state.opening >= state.queue.ready(takes_patient).take(most).count() {
+                    if state.opening >= state.queue.ready(&skipped).take(most).count() {
                         break;
                     }
                     tasks.push(Box::pin(Checkout::new(pool, &mut state, None).open()));
@@ -258,8 +265,8 @@ impl Pool {
     /// Returns whether other work waits for the connections of patient writes, because the server accepts no more.
     fn is_starving(&self) -> bool {
         let state = lock(&self.state);
-        state.busy == state.patient + state.opening
-            && state.queue.ready(false).next().is_some()
+        state.busy == state.patient.len() + state.opening
+            && state.queue.ready(&state.patient).next().is_some()
             && self.endpoint.is_outage()
     }
 
@@ -352,7 +359,8 @@ struct Checkout {
     pool: Arc<Pool>,
     slot: Option<Slot>,
     is_opening: bool,
-    is_patient: bool,
+    /// The kind of its jobs, if they are patient writes.
+    patient: Option<Kind>,
     /// The keys whose next jobs wait for this connection.
     keys: Vec<Key>,
 }
@@ -362,7 +370,7 @@ impl Checkout {
     fn new(pool: Arc<Pool>, state: &mut State, slot: Option<Slot>) -> Self {
         state.busy += 1;
         state.opening += usize::from(slot.is_none());
-        Self { pool, is_opening: slot.is_none(), is_patient: false, slot, keys: Vec::new() }
+        Self { pool, is_opening: slot.is_none(), patient: None, slot, keys: Vec::new() }
     }
 
     fn connection(&self) -> Option<&RedisConnection> {
@@ -420,7 +428,9 @@ impl Drop for Checkout {
         state.busy -= 1;
         state.has_signals |= was_interrupted;
         state.opening -= usize::from(self.is_opening);
-        state.patient -= usize::from(self.is_patient);
+        if let Some(at) = state.patient.iter().position(|&kind| Some(kind) == self.patient) {
+            state.patient.swap_remove(at);
+        }
         state.queue.release(&self.keys);
         if works && !self.is_opening && !state.queue.is_empty() {
             state.progress_at = self.pool.endpoint.now();
@@ -470,12 +480,32 @@ async fn execute(
     let mut ended: Ended =
         ended.into_iter().map(|(at, it)| (at, connection.conclude(it))).collect();
     let mut group = ConfirmGroup::new(connection, &pool.replicas, &confirmed)?;
+    let (mut joined, mut places) = (BTreeMap::<usize, Job>::new(), jobs.len()..);
     while !group.has_ended() {
         // A busy lock is no reason to wait for replicas.
         for (at, response) in ended {
             jobs[at].ticket.finish(|| response.map(Done::Op));
         }
+        // The next `WAIT` covers further writes too. In the queue, they would outlast their own deadlines.
+        if group.keeps_waiting()
+            && connection.prepare(|_| false, connection.now(), limit).await.is_ok()
+        {
+            let (queued, _) =
+                lock(&pool.state).queue.take_group(jobs[0].work.kind(), connection.now());
+            for (job, at) in queued.into_iter().zip(&mut places) {
+                if let Work::Op(Op::Confirmed(op), ask) = &job.work
+                    && group.join(at, op, *ask).is_ok()
+                {
+                    joined.insert(at, job);
+                }
+            }
+        }
         ended = group.step(|| pool.is_starving()).await;
+        for (at, response) in ended.extract_if(.., |(at, _)| *at >= jobs.len()) {
+            if let Some(job) = joined.remove(&at) {
+                job.ticket.finish(|| response.map(Done::Op));
+            }
+        }
     }
     Ok(ended.into_iter().map(|(at, response)| (at, response.map(Done::Op))).collect())
 }

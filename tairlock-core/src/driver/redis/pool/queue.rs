@@ -156,10 +156,10 @@ impl JobQueue {
         self.jobs.push_back(job);
     }
 
-    /// Returns the jobs that could be sent now, with or without the patient ones.
-    pub(super) fn ready(&self, takes_patient: bool) -> impl Iterator<Item = &Job> {
+    /// Returns the jobs that could be sent now, apart from those of the `skipped` kinds.
+    pub(super) fn ready(&self, skipped: &[Kind]) -> impl Iterator<Item = &Job> {
         let ready = self.jobs.iter().filter(|job| self.is_ready(job));
-        ready.filter(move |job| takes_patient || !job.work.kind().is_patient())
+        ready.filter(|job| !skipped.contains(&job.work.kind()))
     }
 
     fn is_ready(&self, job: &Job) -> bool {
@@ -175,17 +175,12 @@ impl JobQueue {
         std::mem::take(&mut self.jobs)
     }
 
-    /// Takes the first job that is ready, and those that share its pipeline. Returns them with the keys that are in use until
+    /// Takes the jobs of `kind` that are ready, as many as share a pipeline. Returns them with the keys that are in use until
     /// [`JobQueue::release`].
-    pub(super) fn take_group(
-        &mut self,
-        takes_patient: bool,
-        now: Timestamp,
-    ) -> (Vec<Job>, Vec<Key>) {
-        let kind = self.ready(takes_patient).next().map(|job| job.work.kind());
+    pub(super) fn take_group(&mut self, kind: Kind, now: Timestamp) -> (Vec<Job>, Vec<Key>) {
         let (mut group, mut keys) = (Vec::new(), 0);
         for job in self.take_all() {
-            let is_due = Some(job.work.kind()) == kind && self.is_ready(&job);
+            let is_due = job.work.kind() == kind && self.is_ready(&job);
             keys += if is_due { job.work.key_count() } else { 0 };
             if is_due && (group.is_empty() || keys <= MAX_KEYS) {
                 lock(&job.ticket.0).sent_at = Some(now);
@@ -223,12 +218,12 @@ mod tests {
     fn job_waits_for_the_one_ahead_with_its_key() {
         let (mut queue, now) = (JobQueue::new(true), Timestamp::default());
         queue.push(job(inspect("a")));
-        let (_, first) = queue.take_group(true, now);
+        let (_, first) = queue.take_group(Kind::Op, now);
         ["a", "b"].into_iter().for_each(|key| queue.push(job(inspect(key))));
-        assert_eq!(queue.take_group(true, now).1[0].as_bytes(), b"b");
-        assert_eq!(queue.ready(true).count(), 0);
+        assert_eq!(queue.take_group(Kind::Op, now).1[0].as_bytes(), b"b");
+        assert_eq!(queue.ready(&[]).count(), 0);
         queue.release(&first);
-        assert_eq!(queue.take_group(true, now).1, first);
+        assert_eq!(queue.take_group(Kind::Op, now).1, first);
     }
 
     #[test]
@@ -238,7 +233,8 @@ mod tests {
             queue.push(job(inspect("a").confirmed(Some(Confirm::replicas(count)), Duration::ZERO)));
         }
         for (size, count) in [(MAX_KEYS, 1), (MAX_KEYS, 2), (1, 1), (1, 2)] {
-            let (group, _) = queue.take_group(true, now);
+            let first = queue.ready(&[]).next().unwrap().work.kind();
+            let (group, _) = queue.take_group(first, now);
             let kind = Kind::Confirmed(Confirm::replicas(count), Duration::ZERO);
             assert!(group.len() == size && group.iter().all(|job| job.work.kind() == kind));
         }

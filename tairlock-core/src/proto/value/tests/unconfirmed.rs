@@ -108,3 +108,20 @@ fn denied_barrier_is_skipped_only_for_an_inherited_read() {
         assert_eq!(course(op, is_inherited, replies), expected);
     }
 }
+
+#[test]
+fn single_wait_behind_a_proxy_leaves_time_to_recover() {
+    let (ms, confirm, caller) = (Duration::from_millis, Confirm::replicas(1), Arc::default());
+    let (read, now) = (ValueRequest::new(Key::new("k").unwrap()).read(), Timestamp::default());
+    for (timeout, wait) in
+        [(1_000, 1_000), (2_000, 1_500), (3_000, 1_800), (5_000, 3_750), (60_000, 4_000)]
+    {
+        let patience = crate::op::Patience::new(confirm, &caller, now + ms(timeout), now);
+        let op = ConfirmedOp::new(Op::Value(read.clone()), confirm, ms(1_000));
+        let mut sequence = ConfirmSequence::new(&ConfirmedOp { patience, ..op });
+        sequence.wait_only_once(now);
+        assert!(sequence.advance(Ok(Response::Written(1)), now).is_none());
+        assert_eq!(sequence.next_op().1, ms(wait + 1_100), "{timeout} ms");
+        assert!(sequence.advance(Ok(Response::AckedReplicas(0)), now).is_some());
+    }
+}
