@@ -18,7 +18,7 @@ use crate::{Bank, bank::Answer};
 /// The time limit of a readiness check. Kubernetes waits 1 s for a probe by default.
 const READY_WITHIN: Duration = Duration::from_millis(900);
 
-/// No order is charged after this age. It lies well inside `keep` and the life of the bank's keys.
+/// No charge is sent after this age. It lies well inside `keep` and the life of the bank's keys.
 const MAX_AGE: Duration = Duration::from_secs(6 * 3600);
 
 /// An order that is still pending at this age needs a person.
@@ -59,6 +59,12 @@ impl Sale {
 enum Outcome {
     Paid { left: u32 },
     Declined,
+}
+
+/// Returns the idempotency key by which the bank knows a sale.
+fn reference(id: u64, sku: &str) -> String {
+    let reference = KeyBuilder::new().value(&id).literal(":").value(sku).finish();
+    String::from_utf8_lossy(&reference).into_owned()
 }
 
 fn unix_time() -> Duration {
@@ -206,7 +212,7 @@ impl Shop {
     async fn finish(&self, id: u64, sku: &str) -> Result<Outcome, CheckoutError> {
         let outcome = self.pay(id, sku.to_owned()).await;
         if outcome.is_err() && self.sale(id, sku).await?.age() > ALERT_AGE {
-            tracing::error!(id, sku, "a payment is overdue");
+            tracing::error!(id, sku, reference = reference(id, sku), "a payment is overdue");
         }
         outcome
     }
@@ -224,8 +230,11 @@ impl Shop {
     )]
     async fn pay(&self, id: u64, sku: String) -> Result<Outcome, CheckoutError> {
         let sale = self.sale(id, &sku).await?;
-        let reference = KeyBuilder::new().value(&id).literal(":").value(&sku).finish();
-        let reference = String::from_utf8_lossy(&reference);
+        if sale.paid || sale.declined {
+            let answer = if sale.paid { Answer::Charged } else { Answer::Declined };
+            return Ok(self.fulfil(id, &sku, answer).await?);
+        }
+        let reference = reference(id, &sku);
         if sale.age() < MAX_AGE {
             attempt.mark_unknown(); // From here on, an error leaves the payment to the sweep.
             match timeout(self.bank.timeout(), self.bank.charge(&reference, sale.quantity)).await {
@@ -249,10 +258,17 @@ impl Shop {
         self.update_sale(id, sku, |sale, _| sale.clone()).await
     }
 
-    /// Marks the sale as paid, or returns its items to the stock. Only the first call changes anything.
+    /// Marks the sale as paid, or returns its items to the stock. A charge is final, and replaces a decline.
     async fn fulfil(&self, id: u64, sku: &str, answer: Answer) -> Result<Outcome, Error> {
         let record = |sale: &mut Sale, left: &mut u32| match answer {
-            Answer::Charged => (Outcome::Paid { left: *left }, !mem::replace(&mut sale.paid, true)),
+            _ if sale.paid => (Outcome::Paid { left: *left }, false),
+            Answer::Charged => {
+                if mem::take(&mut sale.declined) {
+                    *left = left.saturating_sub(sale.quantity);
+                }
+                sale.paid = true;
+                (Outcome::Paid { left: *left }, true)
+            }
             Answer::Declined => {
                 if !mem::replace(&mut sale.declined, true) {
                     *left = left.saturating_add(sale.quantity);

@@ -269,7 +269,10 @@ async fn sweep_finishes_the_payment_of_a_killed_shop() {
 async fn decline_returns_its_items_once_and_old_sale_is_not_charged() {
     for framework in FRAMEWORKS {
         let (server, statement) = (start_server(), Statement::new());
-        let sold = serde_json::json!({ "8": { "quantity": 1, "paid": false } });
+        let sold = serde_json::json!({
+            "8": { "quantity": 1, "paid": false },
+            "9": { "quantity": 1, "paid": false, "declined": true },
+        });
         Ledger::connect(&server).await.create_stock_with(200, sold).await;
         let shop = framework.deploy(&server.url(), &statement, 1);
         let headers = [JSON, ("idempotency-key", "k")];
@@ -277,6 +280,8 @@ async fn decline_returns_its_items_once_and_old_sale_is_not_charged() {
             let many = r#"{"sku":"mug","quantity":101}"#;
             assert_eq!(post(shop.addr, &checkout_path(7), &[JSON], many).await.status, 402);
             assert_eq!(post(shop.addr, &checkout_path(8), &headers, ONE_MUG).await.status, 502);
+            // This decline has outlived its record.
+            assert_eq!(post(shop.addr, &checkout_path(9), &[JSON], ONE_MUG).await.status, 402);
         }
         assert_eq!(get(shop.addr, "/stock/mug").await.body, r#"{"left":200}"#, "{framework:?}");
         assert!(statement.requests().is_empty(), "{framework:?}");

@@ -51,6 +51,8 @@ pub(super) struct Books {
     pub(super) searches: usize,
     /// Whether the last request or its reply is on its way.
     pub(super) has_caller: bool,
+    /// The user and the id of the last request.
+    pub(super) metadata: (String, String),
     /// The reply to each key, and the time from which it is given.
     keys: HashMap<String, (Reply, Instant)>,
     charges: Vec<Entry>,

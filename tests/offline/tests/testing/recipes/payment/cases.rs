@@ -73,7 +73,7 @@ async fn replayed_error_after_a_charge_is_credited() {
 async fn replayed_error_without_a_charge_needs_a_person() {
     let world = World::new(&[Trouble::ServerError { has_charged: false }]);
     assert_eq!(world.top_up().await, None);
-    world.survivor.close(USER, ID, Outcome::Declined).await.expect_err("it is too young");
+    world.survivor.close(USER, ID, false).await.expect_err("it is too young");
     world.assert_needs_a_person().await;
 }
 
@@ -83,7 +83,7 @@ async fn expired_key_is_not_sent_again() {
     assert_eq!(world.top_up().await, None);
     world.sweep_after(KEY_LIFE).await;
     world.assert_paid_once().await;
-    assert_eq!(world.survivor.close(USER, ID, Outcome::Declined).await.unwrap(), CHARGED);
+    assert_eq!(world.survivor.close(USER, ID, false).await.unwrap(), CHARGED);
 }
 
 #[tokio::test(start_paused = true)]
@@ -101,7 +101,8 @@ async fn charge_that_no_search_finds_is_credited_by_a_person() {
     assert_eq!(world.top_up().await, None);
     world.sweep_after(KEY_LIFE).await;
     assert_eq!(take_alerts(), 1);
-    world.survivor.close(USER, ID, CHARGED).await.unwrap();
+    world.survivor.close(USER, ID, false).await.expect_err("a decline needs the search");
+    world.survivor.close(USER, ID, true).await.unwrap();
     world.assert_paid_once().await;
 }
 
@@ -124,20 +125,19 @@ async fn retry_after_keep_gets_its_receipt() {
     let world = World::new(&[]);
     assert_eq!(world.top_up().await, Some(CHARGED));
     pass(KEEP + PERIOD).await;
+    world.books().search_hangs = true;
     world.assert_paid_once().await;
-    assert_eq!(world.books().searches, 1, "the record had expired");
 }
 
 #[tokio::test(start_paused = true)]
-async fn retry_of_a_decline_after_keep_alerts_and_is_neither_charged_nor_marked() {
+async fn retry_of_a_decline_after_keep_is_declined() {
     let world = World::new(&[]);
     world.books().declines = true;
     assert_eq!(world.top_up().await, Some(Outcome::Declined));
     world.books().declines = false;
     pass(KEEP + PERIOD).await;
-    assert_eq!((world.top_up().await, take_alerts(), world.is_listed().await), (None, 1, false));
-    world.survivor.close(USER, ID, Outcome::Declined).await.unwrap();
-    assert_eq!(world.top_up().await, Some(Outcome::Declined));
+    assert_eq!((world.top_up().await, take_alerts()), (Some(Outcome::Declined), 0));
+    assert!(!world.is_listed().await);
     assert_eq!(world.accounts().await, (vec![], 0));
 }
 
@@ -291,4 +291,84 @@ async fn unreadable_request_alerts_and_an_outage_does_not() {
     world.survivor.client.versioned::<u32>(key).overwrite(&0).await.unwrap();
     world.sweep_after(PERIOD).await;
     assert_eq!(take_alerts(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn close_waits_for_a_late_booking_and_believes_the_provider() {
+    let world = World::new(&[Trouble::BooksAfter(MAX_AGE * 2)]);
+    assert_eq!(world.top_up().await, None);
+    pass(MAX_AGE * 2 - PERIOD).await;
+    world.survivor.close(USER, ID, false).await.expect_err("it is too young");
+    pass(PERIOD).await;
+    assert_eq!(world.survivor.close(USER, ID, false).await.unwrap(), CHARGED);
+    world.assert_paid_once().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn credited_payment_cannot_be_declined_after_keep() {
+    let world = World::new(&[Trouble::BooksAfter(KEEP * 2)]);
+    assert_eq!(world.top_up().await, None);
+    for (time, is_charged) in [(KEY_LIFE, true), (KEEP + PERIOD, false)] {
+        pass(time).await;
+        assert_eq!(world.survivor.close(USER, ID, is_charged).await.unwrap(), CHARGED);
+        world.assert_paid_once().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn webhook_or_close_replaces_a_decline_with_a_charge() {
+    for has_webhook in [true, false] {
+        let world = World::new(&[Trouble::BooksAfter(KEY_LIFE * 2)]);
+        assert_eq!(world.top_up().await, None);
+        pass(KEY_LIFE).await;
+        assert_eq!(world.survivor.close(USER, ID, false).await.unwrap(), Outcome::Declined);
+        pass(KEY_LIFE).await;
+        let (user, id) = world.books().metadata.clone();
+        for _ in 0..2 {
+            let outcome = if has_webhook {
+                world.survivor.fulfil(&user, &id, CHARGED).await
+            } else {
+                world.survivor.close(USER, ID, false).await
+            };
+            assert_eq!(outcome.unwrap(), CHARGED);
+            world.assert_paid_once().await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn charge_of_an_instance_that_wakes_after_a_decline_is_credited() {
+    for hops in 0.. {
+        let world = World::new(&[]);
+        let call = world.begin(hops).await.expect("it reaches the bank");
+        let at_the_bank = world.freeze(call).await;
+        pass(PERIOD).await;
+        world.store.heal();
+        let Some(call) = at_the_bank else { continue };
+        SystemTime::skip(MAX_AGE * 2);
+        assert_eq!(world.survivor.close(USER, ID, false).await.unwrap(), Outcome::Declined);
+        assert_ne!(call.await.ok(), Some(Outcome::Declined));
+        assert_eq!(world.survivor.close(USER, ID, false).await.unwrap(), CHARGED);
+        world.assert_paid_once().await;
+        break;
+    }
+}
+
+/// The store checks slots, as a cluster does.
+#[tokio::test(start_paused = true)]
+async fn payers_credit_another_account_under_its_hash_tag() {
+    let world = World::new(&[]);
+    for id in ["ada:1", "bob:1"] {
+        assert_eq!(world.survivor.top_up("+15550100", id, 500, "visa").await.unwrap(), CHARGED);
+    }
+    assert_eq!(world.balance("+15550100").await, 1000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn alert_has_the_reference_that_the_provider_knows() {
+    let world = World::new(&[Trouble::BooksAfter(KEY_LIFE)]);
+    assert_eq!(world.top_up().await, None);
+    world.sweep_after(ALERT_AGE).await;
+    let reference = world.survivor.load(USER, ID).await.unwrap().reference;
+    assert!(take_errors().contains(&reference));
 }

@@ -20,6 +20,10 @@ impl io::Write for ThreadLog {
 
 /// Returns the number of alerts since the last call. The first call begins the recording.
 pub(super) fn take_alerts() -> usize {
+    take_errors().matches("a payment is overdue").count()
+}
+
+pub(super) fn take_errors() -> String {
     // The subscriber is global, because `tracing` caches for all threads whether an event is wanted.
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
@@ -28,5 +32,5 @@ pub(super) fn take_alerts() -> usize {
             .with_writer(|| ThreadLog)
             .init();
     });
-    String::from_utf8_lossy(&ERRORS.take()).matches("a payment is overdue").count()
+    String::from_utf8_lossy(&ERRORS.take()).into_owned()
 }

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::{
     bank::{Books, HOP, KEY_LIFE, Provider, Trouble},
     clock::SystemTime,
-    log::take_alerts,
+    log::{take_alerts, take_errors},
 };
 use crate::{recipes::pass, secs};
 
@@ -29,7 +29,8 @@ struct Bank(Provider);
 
 impl Bank {
     async fn charge(&self, request: &Request) -> Result<Outcome> {
-        let charged = self.0.charge(&request.reference, request.cents).await?;
+        self.0.books().metadata = (request.terms.user.clone(), request.terms.id.clone());
+        let charged = self.0.charge(&request.reference, request.terms.cents).await?;
         Ok(charged.map_or(Outcome::Declined, |cents| Outcome::Charged { cents }))
     }
 
@@ -140,11 +141,11 @@ impl World {
     /// The payment is pending without a charge, and alerts until a person closes it.
     async fn assert_needs_a_person(&self) {
         take_alerts();
-        for time in [ALERT_AGE, PERIOD, MAX_AGE] {
+        for time in [ALERT_AGE, PERIOD, MAX_AGE * 2] {
             self.sweep_after(time).await;
             assert_eq!(take_alerts(), 1);
         }
-        self.survivor.close(USER, ID, Outcome::Declined).await.unwrap();
+        self.survivor.close(USER, ID, false).await.unwrap();
         self.sweep_after(PERIOD).await;
         assert_eq!((self.top_up().await, take_alerts()), (Some(Outcome::Declined), 0));
         assert_eq!(self.accounts().await, (vec![], 0));

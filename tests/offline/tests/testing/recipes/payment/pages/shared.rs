@@ -1,6 +1,6 @@
 // What both recipes share, word for word from `docs/tutorial/payment.md`.
 
-/// Nothing is charged after this age. Keep it far below `keep` and the life of the provider's keys.
+/// No charge is sent after this age. Keep it far below `keep` and the life of the provider's keys.
 const MAX_AGE: Duration = Duration::from_secs(6 * 3600);
 /// A payment that is still pending at this age needs a person.
 const ALERT_AGE: Duration = Duration::from_secs(30 * 60);
@@ -12,15 +12,23 @@ struct Wallets {
     bank: Bank,
 }
 
+/// Add your own fields here, so that `store` compares them.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Terms {
+    user: String,
+    id: String,
+    cents: u64,
+    /// The provider's token, and never a card number.
+    card: String,
+}
+
 #[derive(Clone, Serialize, Deserialize)]
 struct Request {
     /// The provider's idempotency key, by which you also search for the charge.
     reference: String,
-    cents: u64,
-    /// The provider's token, and never a card number.
-    card: String,
+    terms: Terms,
     placed: SystemTime,
-    is_credited: bool,
+    outcome: Option<Outcome>,
 }
 
 impl Request {
@@ -36,7 +44,7 @@ enum Outcome {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("this id belongs to another amount or card")]
+#[error("this id belongs to a request with other terms")]
 struct RequestChanged;
 
 impl Wallets {
@@ -44,8 +52,8 @@ impl Wallets {
         // Unlike `format!`, this keeps the ids ("a:b", "c") and ("a", "b:c") apart.
         let reference = KeyBuilder::new().literal("topup:").value(user).literal(":").value(id);
         let reference = String::from_utf8(reference.finish())?;
-        let (card, placed) = (card.to_owned(), SystemTime::now());
-        let request = Request { reference, cents, card, placed, is_credited: false };
+        let terms = Terms { user: user.into(), id: id.into(), cents, card: card.into() };
+        let request = Request { reference, terms, placed: SystemTime::now(), outcome: None };
         self.store(user, id, &request).await?;
         self.finish(user, id).await
     }
@@ -58,7 +66,7 @@ impl Wallets {
         id: &str,
         new: &Request,
     ) -> Result<()> {
-        ensure!(stored.cents == new.cents && stored.card == new.card, RequestChanged);
+        ensure!(stored.terms == new.terms, RequestChanged);
         Ok(())
     }
 
@@ -74,12 +82,18 @@ impl Wallets {
         timeout(BANK_TIMEOUT, self.bank.charge(request)).await?
     }
 
+    async fn find(&self, request: &Request) -> Result<Option<u64>> {
+        timeout(BANK_TIMEOUT, self.bank.find_charge(&request.reference)).await?
+    }
+
     /// Believes only "charged", because a charge that is not found may still appear.
     async fn ask(&self, request: &Request) -> Result<Outcome> {
-        let found = timeout(BANK_TIMEOUT, self.bank.find_charge(&request.reference)).await??;
+        let found = self.find(request).await?;
         Ok(Outcome::Charged { cents: found.context("the provider shows no charge yet")? })
     }
 
+    /// The request needs the credited account's hash tag, or a cluster fails here, after the charge.
+    /// To credit a phone number, for example, pass that as `user`, and put the payer into `id`.
     #[optimistic_retry(
         keys = ["{{{user}}}:wallet", "{{{user}}}:request:{id}"],
         using = self.client
@@ -91,25 +105,32 @@ impl Wallets {
         user: &str,
         id: &str,
         outcome: Outcome,
-    ) -> Result<()> {
-        if let Outcome::Charged { cents } = outcome
-            && !request.is_credited
-        {
-            *balance = balance.checked_add(cents).context("the wallet is full")?;
-            request.is_credited = true;
+    ) -> Result<Outcome> {
+        // A charge is final, whereas a decline gives way to a charge that appears later.
+        if let Some(charged @ Outcome::Charged { .. }) = request.outcome {
+            return Ok(charged);
         }
-        Ok(())
+        if let Outcome::Charged { cents } = outcome {
+            *balance = balance.checked_add(cents).context("the wallet is full")?;
+        }
+        request.outcome = Some(outcome);
+        Ok(outcome)
     }
 }
 
 impl Wallets {
     async fn finish(&self, user: &str, id: &str) -> Result<Outcome> {
         let outcome = self.pay(user.to_owned(), id.to_owned()).await;
+        if let Ok(Outcome::Declined) = outcome {
+            // The record keeps a decline even after a charge has replaced it in the request.
+            return Ok(self.load(user, id).await?.outcome.unwrap_or(Outcome::Declined));
+        }
         if outcome.is_err() {
             match self.load(user, id).await {
                 Ok(request) if request.age() < ALERT_AGE => {}
+                Ok(request) => tracing::error!(user, id, request.reference, "a payment is overdue"),
                 Err(error) if error.downcast_ref().is_some_and(tairlock::Error::is_transient) => {}
-                _ => tracing::error!(user, id, "a payment is overdue"),
+                Err(error) => tracing::error!(user, id, %error, "a payment is overdue"),
             }
         }
         outcome
@@ -145,17 +166,16 @@ impl Wallets {
 }
 
 impl Wallets {
-    /// Shares the record of `pay`, so a payment that has its outcome by now keeps that.
-    #[run_once(
-        key = "topup:{user}:{id}",
-        name = "pay",
-        using = self.client,
-        keep = "7d",
-        rerun_unknown = true
-    )]
-    async fn close(&self, user: &str, id: &str, outcome: Outcome) -> Result<Outcome> {
-        ensure!(self.load(user, id).await?.age() > MAX_AGE, "it may still be charged");
+    async fn close(&self, user: &str, id: &str, is_charged: bool) -> Result<Outcome> {
+        let request = self.load(user, id).await?;
+        ensure!(request.age() > 2 * MAX_AGE, "a charge may still be booked");
+        let outcome = match self.find(&request).await {
+            Ok(Some(cents)) => Outcome::Charged { cents },
+            _ if is_charged => Outcome::Charged { cents: request.terms.cents },
+            Ok(None) => Outcome::Declined,
+            Err(error) => return Err(error),
+        };
         self.fulfil(user, id, outcome).await?;
-        Ok(outcome)
+        self.finish(user, id).await
     }
 }

@@ -11,6 +11,9 @@ impl Wallets {
     )]
     async fn pay(&self, user: String, id: String) -> Result<Outcome> {
         let request = self.load(&user, &id).await?;
+        if let Some(outcome) = request.outcome {
+            return Ok(outcome);
+        }
         let outcome = if request.age() < MAX_AGE {
             attempt.mark_unknown(); // From here on, an error leaves the payment to the sweep.
             match self.charge(&request).await {
@@ -20,7 +23,6 @@ impl Wallets {
         } else {
             self.ask(&request).await?
         };
-        self.fulfil(&user, &id, outcome).await?;
-        Ok(outcome)
+        self.fulfil(&user, &id, outcome).await
     }
 }

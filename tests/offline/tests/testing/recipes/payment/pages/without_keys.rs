@@ -11,13 +11,15 @@ impl Wallets {
     )]
     async fn pay(&self, user: String, id: String) -> Result<Outcome> {
         let request = self.load(&user, &id).await?;
+        if let Some(outcome) = request.outcome {
+            return Ok(outcome);
+        }
         let outcome = if request.age() < MAX_AGE && !attempt.is_rerun() {
             attempt.mark_unknown(); // From here on, no other run charges.
             self.charge(&request).await?
         } else {
             self.ask(&request).await?
         };
-        self.fulfil(&user, &id, outcome).await?;
-        Ok(outcome)
+        self.fulfil(&user, &id, outcome).await
     }
 }
