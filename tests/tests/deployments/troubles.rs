@@ -155,7 +155,7 @@ fn waiting_writes_starve_no_write_that_needs_fewer_replicas() {
         .build()
         .expect("a client");
     let write = |key: u32, replicas| {
-        let value = client.versioned::<u32>(key.to_string()).timeout(Duration::from_secs(60));
+        let value = client.versioned::<u32>(key.to_string()).timeout(HANG_TIMEOUT * 10);
         value.confirm(Confirm::replicas(replicas)).update_or(1, |_| Ok::<_, Error>(()))
     };
     thread::scope(|scope| {
@@ -163,10 +163,11 @@ fn waiting_writes_starve_no_write_that_needs_fewer_replicas() {
             scope.spawn(move || write(key, 2).expect_err("there is one replica"));
             it.await_key(&key.to_string());
         }
-        write(8, 1).expect("confirmed");
-        let has_read_back = it.proxy.texts().iter().any(|it| it.contains("tairlock:barrier"));
+        let (sender, written) = std::sync::mpsc::channel();
+        scope.spawn(move || _ = sender.send(write(8, 1)));
+        let written = written.recv_timeout(HANG_TIMEOUT);
         client.close();
-        assert!(!has_read_back, "the others were still waiting");
+        written.expect("it has not waited for the others").expect("confirmed");
     });
 }
 
