@@ -3,7 +3,7 @@
 #[tokio::test(start_paused = true)]
 async fn concurrent_retries_pay_once_and_stay_quiet() {
     let world = World::new(&[]);
-    let (one, other) = tokio::join!(world.top_up(), world.victim.top_up(USER, ID, 500, "visa"));
+    let (one, other) = tokio::join!(world.top_up(), world.victim.top_up(terms(USER, ID, 500, "visa")));
     assert_eq!((one, other.unwrap()), (Some(CHARGED), CHARGED));
     world.sweep_after(MAX_AGE).await;
     world.assert_paid_once().await;
@@ -38,7 +38,7 @@ async fn decline_is_final_and_a_new_id_pays() {
         world.books().declines = declines;
         assert_eq!(world.top_up().await, Some(Outcome::Declined));
     }
-    assert_eq!(world.survivor.top_up(USER, "next", 500, "visa").await.unwrap(), CHARGED);
+    assert_eq!(world.survivor.top_up(terms(USER, "next", 500, "visa")).await.unwrap(), CHARGED);
     assert_eq!(world.accounts().await, (vec![500], 500));
 }
 
@@ -148,7 +148,7 @@ async fn users_with_one_id_are_kept_apart() {
         let world = World::new(&[Trouble::LostReply; 3]);
         let payments = [("a:b", "c", 100), ("a", "b:c", 200), ("b", "c", 400)];
         for (user, id, cents) in payments {
-            world.victim.top_up(user, id, cents, "visa").await.unwrap_err();
+            world.victim.top_up(terms(user, id, cents, "visa")).await.unwrap_err();
         }
         world.sweep_after(delay).await;
         for (user, _, cents) in payments {
@@ -163,7 +163,7 @@ async fn changed_retry_is_refused() {
     let world = World::new(&[Trouble::LostReply]);
     assert_eq!(world.top_up().await, None);
     for (cents, card) in [(1, "visa"), (500, "other")] {
-        let error = world.victim.top_up(USER, ID, cents, card).await.unwrap_err();
+        let error = world.victim.top_up(terms(USER, ID, cents, card)).await.unwrap_err();
         assert!(error.is::<RequestChanged>(), "{error}");
     }
     assert!(!world.assert_recovers().await);
@@ -287,7 +287,7 @@ async fn unreadable_request_alerts_and_an_outage_does_not() {
     assert_eq!(take_alerts(), 0);
 
     world.store.heal();
-    let key = KeyBuilder::new().literal("{").value(USER).literal("}:request:").value(ID);
+    let key = KeyBuilder::new().literal("request:").value(USER).literal(":").value(ID);
     world.survivor.client.versioned::<u32>(key).overwrite(&0).await.unwrap();
     world.sweep_after(PERIOD).await;
     assert_eq!(take_alerts(), 1);
@@ -358,8 +358,11 @@ async fn charge_of_an_instance_that_wakes_after_a_decline_is_credited() {
 #[tokio::test(start_paused = true)]
 async fn payers_credit_another_account_under_its_hash_tag() {
     let world = World::new(&[]);
-    for id in ["ada:1", "bob:1"] {
-        assert_eq!(world.survivor.top_up("+15550100", id, 500, "visa").await.unwrap(), CHARGED);
+    let to = |wallet: &str, user| Terms { wallet: wallet.into(), ..terms(user, ID, 500, "visa") };
+    for user in ["ada", "bob"] {
+        assert_eq!(world.survivor.top_up(to("+15550100", user)).await.unwrap(), CHARGED);
+        let changed = world.survivor.top_up(to("+15550199", user)).await.unwrap_err();
+        assert!(changed.is::<RequestChanged>(), "{changed}");
     }
     assert_eq!(world.balance("+15550100").await, 1000);
 }

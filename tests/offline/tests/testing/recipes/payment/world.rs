@@ -75,14 +75,14 @@ impl World {
     }
 
     async fn top_up(&self) -> Option<Outcome> {
-        self.survivor.top_up(USER, ID, 500, "visa").await.ok()
+        self.survivor.top_up(terms(USER, ID, 500, "visa")).await.ok()
     }
 
     /// Runs the victim's top-up for `hops` messages. Returns `None` if it has ended by then.
     async fn begin(&self, hops: u32) -> Option<Call> {
         self.store.inject(Fault::slow(HOP).from_machine("victim").always());
         let victim = self.victim.clone();
-        let mut call: Call = Box::pin(async move { victim.top_up(USER, ID, 500, "visa").await });
+        let mut call: Call = Box::pin(async move { victim.top_up(terms(USER, ID, 500, "visa")).await });
         let ended = timeout(HOP * hops + HOP / 2, &mut call).await;
         self.store.heal();
         ended.is_err().then_some(call)
@@ -165,4 +165,10 @@ impl World {
         }
         is_pending
     }
+}
+
+/// Returns the terms of a top-up of the user's own wallet.
+fn terms(user: &str, id: &str, cents: u64, card: &str) -> Terms {
+    let [user, id, wallet, card] = [user, id, user, card].map(String::from);
+    Terms { user, id, wallet, cents, card }
 }

@@ -17,6 +17,8 @@ struct Wallets {
 struct Terms {
     user: String,
     id: String,
+    /// The wallet to credit, which need not be the user's own.
+    wallet: String,
     cents: u64,
     /// The provider's token, and never a card number.
     card: String,
@@ -48,17 +50,17 @@ enum Outcome {
 struct RequestChanged;
 
 impl Wallets {
-    async fn top_up(&self, user: &str, id: &str, cents: u64, card: &str) -> Result<Outcome> {
+    async fn top_up(&self, terms: Terms) -> Result<Outcome> {
+        let Terms { user, id, .. } = &terms.clone();
         // Unlike `format!`, this keeps the ids ("a:b", "c") and ("a", "b:c") apart.
         let reference = KeyBuilder::new().literal("topup:").value(user).literal(":").value(id);
         let reference = String::from_utf8(reference.finish())?;
-        let terms = Terms { user: user.into(), id: id.into(), cents, card: card.into() };
         let request = Request { reference, terms, placed: SystemTime::now(), outcome: None };
         self.store(user, id, &request).await?;
         self.finish(user, id).await
     }
 
-    #[optimistic_retry(key = "{{{user}}}:request:{id}", using = self.client, default = new.clone())]
+    #[optimistic_retry(key = "request:{user}:{id}", using = self.client, default = new.clone())]
     async fn store(
         &self,
         #[value] stored: &mut Request,
@@ -71,7 +73,7 @@ impl Wallets {
     }
 
     /// Unlike a plain read, an update inside a confirmed run waits until the replicas have it.
-    #[optimistic_retry(key = "{{{user}}}:request:{id}", using = self.client)]
+    #[optimistic_retry(key = "request:{user}:{id}", using = self.client)]
     async fn load(&self, #[value] stored: &mut Request, user: &str, id: &str) -> Result<Request> {
         Ok(stored.clone())
     }
@@ -92,15 +94,37 @@ impl Wallets {
         Ok(Outcome::Charged { cents: found.context("the provider shows no charge yet")? })
     }
 
-    /// The request needs the credited account's hash tag, or a cluster fails here, after the charge.
-    /// To credit a phone number, for example, pass that as `user`, and put the payer into `id`.
+    async fn fulfil(&self, user: &str, id: &str, outcome: Outcome) -> Result<Outcome> {
+        if let Outcome::Charged { cents } = outcome {
+            let request = self.load(user, id).await?;
+            self.credit(&request.terms.wallet, &request.reference, cents).await?;
+        }
+        self.conclude(user, id, outcome).await
+    }
+
+    /// Three braces make the wallet a hash tag, which both keys need on a cluster.
     #[optimistic_retry(
-        keys = ["{{{user}}}:wallet", "{{{user}}}:request:{id}"],
+        keys = ["{{{wallet}}}:wallet", "{{{wallet}}}:credited:{reference}"],
         using = self.client
     )]
-    async fn fulfil(
+    async fn credit(
         &self,
         #[value(default = 0)] balance: &mut u64,
+        #[value(default = false)] is_credited: &mut bool,
+        wallet: &str,
+        reference: &str,
+        cents: u64,
+    ) -> Result<()> {
+        if !*is_credited {
+            *balance = balance.checked_add(cents).context("the wallet is full")?;
+            *is_credited = true;
+        }
+        Ok(())
+    }
+
+    #[optimistic_retry(key = "request:{user}:{id}", using = self.client)]
+    async fn conclude(
+        &self,
         #[value] request: &mut Request,
         user: &str,
         id: &str,
@@ -109,9 +133,6 @@ impl Wallets {
         // A charge is final, whereas a decline gives way to a charge that appears later.
         if let Some(charged @ Outcome::Charged { .. }) = request.outcome {
             return Ok(charged);
-        }
-        if let Outcome::Charged { cents } = outcome {
-            *balance = balance.checked_add(cents).context("the wallet is full")?;
         }
         request.outcome = Some(outcome);
         Ok(outcome)
@@ -127,7 +148,7 @@ impl Wallets {
         }
         if outcome.is_err() {
             match self.load(user, id).await {
-                Ok(request) if request.age() < ALERT_AGE => {}
+                Ok(request) if request.outcome.is_some() || request.age() < ALERT_AGE => {}
                 Ok(request) => tracing::error!(user, id, request.reference, "a payment is overdue"),
                 Err(error) if error.downcast_ref().is_some_and(tairlock::Error::is_transient) => {}
                 Err(error) => tracing::error!(user, id, %error, "a payment is overdue"),
