@@ -11,7 +11,7 @@ use std::{
     io::{self, BufRead as _, BufReader},
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    sync::Mutex,
+    sync::{Mutex, RwLock},
     thread,
 };
 
@@ -117,7 +117,11 @@ fn main() -> Result<()> {
         }
     }
     let (count, cases) = (cases.len(), Mutex::new(cases.into_iter()));
+    let processor = RwLock::new(());
     let is_clean = |case: &Case| {
+        // With any release, five attempts suffice only if each takes far less time than the replica.
+        let is_alone = case.trouble == Trouble::DistantReplica;
+        let _turn = (is_alone.then(|| processor.write()), (!is_alone).then(|| processor.read()));
         case.play(&program)
             .inspect_err(|error| println!("FAILED {}: {error}", case.name))
             .unwrap_or(false)

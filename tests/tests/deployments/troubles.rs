@@ -228,6 +228,9 @@ fn distant_replica_gets_a_long_wait(driver: &dyn Driver) {
     it.proxy.answer("WAIT 0", b":0\r\n");
     grant(&*client, "k");
     assert_eq!(it.waits().last(), Some(&1_000));
+    it.proxy.clear();
+    grant(&*client, "k");
+    assert!(!it.waits().contains(&200), "the next write has all of its time: {:?}", it.waits());
 }
 
 fn restarted_replica_closed_connections_and_flushed_scripts_fail_no_call(driver: &dyn Driver) {
@@ -268,6 +271,21 @@ mod real_time {
     use super::*;
 
     for_either_driver!(second_round_trip_has_its_own_timeout);
+
+    #[test]
+    fn opening_that_times_out_casts_no_doubt_on_open_connections() {
+        let it = Relayed::start();
+        let config =
+            Config { connect: Some(Duration::from_secs(2)), ..Config::patient(it.proxy.url()) };
+        let client = BlockingDriver.connect(&config).expect("a client");
+        it.proxy.hold();
+        // A confirmed call needs a connection of its own.
+        assert!(client.acquire(&LockOptions::new("k").ttl(600_000).confirm(ONE)).is_err());
+        it.proxy.release();
+        it.proxy.clear();
+        grant(&*client, "k");
+        assert_eq!(it.proxy.count("PING"), 0);
+    }
 
     fn second_round_trip_has_its_own_timeout(driver: &dyn Driver) {
         let server = Server::redis7().start().expect("a server");

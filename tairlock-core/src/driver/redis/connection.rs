@@ -52,6 +52,8 @@ pub struct RedisConnection {
     /// The time that the last reply took, in nanoseconds.
     round_trip: AtomicU64,
     is_closed: AtomicBool,
+    /// Whether it has carried more than the commands of its opening.
+    is_in_use: AtomicBool,
     /// The credentials of the last login, if they expire.
     login: Option<Mutex<Issued>>,
     /// The server's `run_id`, in a quorum.
@@ -98,6 +100,7 @@ impl RedisConnection {
             last_reply: Mutex::new(endpoint.now()),
             round_trip: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
+            is_in_use: AtomicBool::new(false),
             login: located.and_then(|it| it.issued.clone()).filter(Issued::expires).map(Mutex::new),
             server_id: None,
             checked_at: Mutex::new(endpoint.now()),
@@ -321,7 +324,13 @@ impl RedisConnection {
             // A signal says nothing about the server, or about other connections.
             Err(_) if self.was_interrupted() => self.close(),
             Err(error) => {
-                self.endpoint.distrust(self.last_reply());
+                // On a slow server, an opening runs out of time although each reply comes. The short check of the open
+                // connections would then close them too, and none could replace them.
+                if error.kind() != BackendErrorKind::Timeout
+                    || self.is_in_use.load(Ordering::Relaxed)
+                {
+                    self.endpoint.distrust(self.last_reply());
+                }
                 if self.wire.is_broken() {
                     // A timeout has been a pause already.
                     if error.kind() != BackendErrorKind::Timeout {
@@ -342,6 +351,7 @@ impl RedisConnection {
         now: Timestamp,
         timeout: Duration,
     ) -> Result<Duration, BackendError> {
+        self.is_in_use.store(true, Ordering::Relaxed);
         self.generation.check_request()?;
         if let Some(member) = &self.endpoint.settings.member {
             member.register(self.server_id.as_deref())?;

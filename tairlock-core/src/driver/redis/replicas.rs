@@ -44,6 +44,8 @@ pub(super) struct Replicas {
     last_required: Mutex<Option<u32>>,
     /// Whether the last wait has not confirmed its writes. An early one would only delay replies.
     is_lagging: AtomicBool,
+    /// Whether a connected replica has missed a short `WAIT`, and has not answered an early one since.
+    is_slow: AtomicBool,
     history_due: Mutex<Timestamp>,
     replacement: ReplacementCheck,
     telemetry: ConfirmTelemetry,
@@ -112,6 +114,7 @@ impl Replicas {
             self.set_lagging(true);
             return None;
         };
+        self.is_slow.store(false, Relaxed);
         // Otherwise: a write gets `NOSCRIPT`, the `WAIT` behind it has nothing to wait for, the write
         // is sent again with its script, and replicas that lack it have confirmed it.
         follows_all.then(|| self.conclude(connection, confirm, &count))
@@ -208,10 +211,11 @@ impl Replicas {
                 dialect::parse_acks(&replies).map(|acked| Count::of_all(confirm, acked, cause))
             );
         }
-        let (mut awaited, mut slice) = (lock(&self.last_required).unwrap_or(all), SLICE);
+        let mut awaited = lock(&self.last_required).unwrap_or(all);
         let mut takes_census =
             awaited < all || (witness == Witness::History && self.is_history_due(connection.now()));
         loop {
+            let slice = if self.is_slow.load(Relaxed) { LONG_SLICE } else { SLICE };
             let asked = takes_census.then_some(witness);
             let batch = count_replicas(connection, awaited, left().min(slice), asked);
             let replies = connection.send(batch, deadline).await?;
@@ -230,12 +234,16 @@ impl Replicas {
             {
                 return Ok(Some(Count::of_all(confirm, acked, Shortfall::GracePeriod)));
             }
+            // Only a replica that is connected can be a distant one.
+            let are_all_connected =
+                u32::try_from(count.connected.len()).is_ok_and(|it| it >= count.required);
+            if !count.is_enough() {
+                self.is_slow.store(are_all_connected, Relaxed);
+            }
             if count.is_enough() || left().is_zero() || connection.is_broken() {
                 return Ok(Some(count));
             }
-            // Only a replica that is connected can be a distant one.
-            let is_slow = u32::try_from(count.connected.len()).is_ok_and(|it| it >= count.required);
-            (awaited, slice) = (count.required, if is_slow { LONG_SLICE } else { SLICE });
+            awaited = count.required;
         }
     }
 
