@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{
     Batch, Capabilities, Command, OpKind, Reply, hints, queue,
     replication::{Node, listed_replicas},
+    server_id::field_of,
 };
 use crate::{
     BackendError, BackendErrorKind, Key,
@@ -290,8 +291,4 @@ fn text(reply: &Reply, sent: &'static str, facts: &mut Facts) -> Option<String> 
         }
         _ => None,
     }
-}
-
-fn field_of<'a>(text: &'a str, name: &str) -> Option<&'a str> {
-    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
 }

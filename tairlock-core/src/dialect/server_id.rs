@@ -16,7 +16,7 @@ pub fn server_info() -> Batch {
 pub fn parse_run_id(reply: Option<&Reply>) -> Result<Option<Box<str>>, BackendError> {
     let Some(Reply::Bytes(text)) = reply else { return Ok(None) };
     let text = String::from_utf8_lossy(text);
-    let field = |name| field(&text, name);
+    let field = |name| field_of(&text, name);
     if field("redis_mode") == Some("cluster") || field("server_mode") == Some("cluster") {
         let text =
             "it is a node of a cluster; a quorum is of servers that know nothing of each other";
@@ -25,7 +25,8 @@ pub fn parse_run_id(reply: Option<&Reply>) -> Result<Option<Box<str>>, BackendEr
     Ok(field("run_id").map(Into::into))
 }
 
-fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+/// Returns the value of `name` in a reply to `INFO`.
+pub(super) fn field_of<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
 }
 
@@ -49,8 +50,8 @@ impl PrimaryId {
     pub fn parse(replies: &[Reply]) -> Option<Self> {
         let [Reply::Bytes(info)] = replies else { return None };
         let info = String::from_utf8_lossy(info);
-        field(&info, "role").filter(|&role| role == "master")?;
-        let id = |name| field(&info, name).map(Box::from);
+        field_of(&info, "role").filter(|&role| role == "master")?;
+        let id = |name| field_of(&info, name).map(Box::from);
         Some(Self { term: id("master_replid")?, former_term: id("master_replid2")? })
     }
 

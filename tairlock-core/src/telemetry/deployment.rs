@@ -1,27 +1,26 @@
 //! Events about the servers of a client.
 
-use std::panic::catch_unwind;
-
+use super::contained::contained;
 use crate::BackendError;
 
 /// Logs that the sentinels name `primary` in place of the server that the client was connected to.
 pub fn log_primary_replaced(name: &str, primary: &str) {
     // A subscriber that panics must not end the thread that asks the sentinel.
-    _ = catch_unwind(|| {
+    contained(|| {
         tracing::warn!(target: "tairlock", name, primary, "the sentinels name another primary; all connections move");
     });
 }
 
 /// Logs that new connections to `server` reach another primary than the open ones.
 pub fn log_endpoint_moved(server: &str) {
-    _ = catch_unwind(|| {
+    contained(|| {
         tracing::warn!(target: "tairlock", server, "the endpoint leads to another primary; all connections move");
     });
 }
 
 /// Logs the first call that a limit on new calls has refused with `error`.
 pub fn log_limit_refuses(error: &BackendError) {
-    _ = catch_unwind(|| {
+    contained(|| {
         tracing::warn!(target: "tairlock", %error, "new calls are refused until the server has caught up");
     });
 }
@@ -33,7 +32,7 @@ pub fn log_cluster_node(server: &str, remedy: &str) {
 
 /// Logs that a callback gave no credentials or certificates for `server`.
 pub fn log_callback_failed(server: &str, error: &BackendError) {
-    _ = catch_unwind(|| {
+    contained(|| {
         tracing::warn!(target: "tairlock", server, %error, "the login was not renewed; the last one is used");
     });
 }

@@ -4,11 +4,11 @@
 //! free connection sends all that wait in one pipeline. So the size of a pool limits no rate. Tasks that depend on no caller
 //! send those pipelines, open connections, and check the ones that are distrusted.
 
+mod confirming;
 mod queue;
 pub(super) mod slots;
 
 use std::{
-    collections::BTreeMap,
     fmt,
     future::poll_fn,
     sync::{Arc, Mutex, MutexGuard, Weak},
@@ -476,36 +476,13 @@ async fn execute(
     if connection.prepare(needs_check, now, limit).await? < limit {
         between_rounds(&mut Ended::new());
     }
-    let (ended, _) = connection.exchange_in_rounds(&ops, Batch::new(), limit, between_rounds).await;
-    let mut ended: Ended =
-        ended.into_iter().map(|(at, it)| (at, connection.conclude(it))).collect();
-    let mut group = ConfirmGroup::new(connection, &pool.replicas, &confirmed)?;
-    let (mut joined, mut places) = (BTreeMap::<usize, Job>::new(), jobs.len()..);
-    while !group.has_ended() {
-        // A busy lock is no reason to wait for replicas.
-        for (at, response) in ended {
-            jobs[at].ticket.finish(|| response.map(Done::Op));
-        }
-        // The next `WAIT` covers further writes too. In the queue, they would outlast their own deadlines.
-        if group.keeps_waiting()
-            && connection.prepare(|_| false, connection.now(), limit).await.is_ok()
-        {
-            let (queued, _) =
-                lock(&pool.state).queue.take_group(jobs[0].work.kind(), connection.now());
-            for (job, at) in queued.into_iter().zip(&mut places) {
-                if let Work::Op(Op::Confirmed(op), ask) = &job.work
-                    && group.join(at, op, *ask).is_ok()
-                {
-                    joined.insert(at, job);
-                }
-            }
-        }
-        ended = group.step(|| pool.is_starving()).await;
-        for (at, response) in ended.extract_if(.., |(at, _)| *at >= jobs.len()) {
-            if let Some(job) = joined.remove(&at) {
-                job.ticket.finish(|| response.map(Done::Op));
-            }
-        }
-    }
+    let ended = if confirmed.is_empty() {
+        let (ended, _) =
+            connection.exchange_in_rounds(&ops, Batch::new(), limit, between_rounds).await;
+        ended.into_iter().map(|(at, it)| (at, connection.conclude(it))).collect()
+    } else {
+        let group = ConfirmGroup::new(connection, &pool.replicas, &confirmed)?;
+        confirming::drive(group, connection, pool, jobs, limit).await
+    };
     Ok(ended.into_iter().map(|(at, response)| (at, response.map(Done::Op))).collect())
 }
