@@ -47,6 +47,8 @@ pub(super) struct Books {
     pub(super) honours_keys: bool,
     pub(super) troubles: VecDeque<Trouble>,
     pub(super) declines: bool,
+    /// The cents by which each charge stays below its request.
+    pub(super) shortfall: u64,
     pub(super) search_hangs: bool,
     pub(super) searches: usize,
     /// Whether the last request or its reply is on its way.
@@ -72,7 +74,7 @@ impl Books {
             ensure!(*booked <= Instant::now(), "409: the key is in use");
             return Ok(Some(*reply));
         }
-        let trouble = self.troubles.pop_front();
+        let (trouble, cents) = (self.troubles.pop_front(), cents - self.shortfall);
         let (reply, has_charged) = match trouble {
             Some(Trouble::TooManyRequests) => bail!("429"),
             Some(Trouble::ServerError { has_charged }) => (Reply::ServerError, has_charged),

@@ -73,7 +73,7 @@ async fn replayed_error_after_a_charge_is_credited() {
 async fn replayed_error_without_a_charge_needs_a_person() {
     let world = World::new(&[Trouble::ServerError { has_charged: false }]);
     assert_eq!(world.top_up().await, None);
-    world.survivor.close(USER, ID, false).await.expect_err("it is too young");
+    world.survivor.close(USER, ID, Outcome::Declined).await.expect_err("it is too young");
     world.assert_needs_a_person().await;
 }
 
@@ -83,7 +83,7 @@ async fn expired_key_is_not_sent_again() {
     assert_eq!(world.top_up().await, None);
     world.sweep_after(KEY_LIFE).await;
     world.assert_paid_once().await;
-    assert_eq!(world.survivor.close(USER, ID, false).await.unwrap(), CHARGED);
+    assert_eq!(world.survivor.close(USER, ID, Outcome::Declined).await.unwrap(), CHARGED);
 }
 
 #[tokio::test(start_paused = true)]
@@ -101,9 +101,25 @@ async fn charge_that_no_search_finds_is_credited_by_a_person() {
     assert_eq!(world.top_up().await, None);
     world.sweep_after(KEY_LIFE).await;
     assert_eq!(take_alerts(), 1);
-    world.survivor.close(USER, ID, false).await.expect_err("a decline needs the search");
-    world.survivor.close(USER, ID, true).await.unwrap();
+    world.survivor.close(USER, ID, Outcome::Declined).await.expect_err("a decline needs the search");
+    world.survivor.close(USER, ID, CHARGED).await.unwrap();
     world.assert_paid_once().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn person_credits_a_partial_charge_and_never_more_than_was_asked() {
+    let world = World::new(&[Trouble::LostReply]);
+    world.books().search_hangs = true;
+    world.books().shortfall = 200;
+    assert_eq!(world.top_up().await, None);
+    pass(KEY_LIFE).await;
+    for cents in [0, 501] {
+        let error = world.survivor.close(USER, ID, Outcome::Charged { cents }).await.unwrap_err();
+        assert_eq!(error.to_string(), "the request was for 500 cents");
+    }
+    let partial = Outcome::Charged { cents: 300 };
+    assert_eq!(world.survivor.close(USER, ID, partial).await.unwrap(), partial);
+    assert_eq!(world.accounts().await, (vec![300], 300));
 }
 
 #[tokio::test(start_paused = true)]
@@ -298,9 +314,9 @@ async fn close_waits_for_a_late_booking_and_believes_the_provider() {
     let world = World::new(&[Trouble::BooksAfter(MAX_AGE * 2)]);
     assert_eq!(world.top_up().await, None);
     pass(MAX_AGE * 2 - PERIOD).await;
-    world.survivor.close(USER, ID, false).await.expect_err("it is too young");
+    world.survivor.close(USER, ID, Outcome::Declined).await.expect_err("it is too young");
     pass(PERIOD).await;
-    assert_eq!(world.survivor.close(USER, ID, false).await.unwrap(), CHARGED);
+    assert_eq!(world.survivor.close(USER, ID, Outcome::Declined).await.unwrap(), CHARGED);
     world.assert_paid_once().await;
 }
 
@@ -308,9 +324,9 @@ async fn close_waits_for_a_late_booking_and_believes_the_provider() {
 async fn credited_payment_cannot_be_declined_after_keep() {
     let world = World::new(&[Trouble::BooksAfter(KEEP * 2)]);
     assert_eq!(world.top_up().await, None);
-    for (time, is_charged) in [(KEY_LIFE, true), (KEEP + PERIOD, false)] {
+    for (time, stated) in [(KEY_LIFE, CHARGED), (KEEP + PERIOD, Outcome::Declined)] {
         pass(time).await;
-        assert_eq!(world.survivor.close(USER, ID, is_charged).await.unwrap(), CHARGED);
+        assert_eq!(world.survivor.close(USER, ID, stated).await.unwrap(), CHARGED);
         world.assert_paid_once().await;
     }
 }
@@ -321,14 +337,14 @@ async fn webhook_or_close_replaces_a_decline_with_a_charge() {
         let world = World::new(&[Trouble::BooksAfter(KEY_LIFE * 2)]);
         assert_eq!(world.top_up().await, None);
         pass(KEY_LIFE).await;
-        assert_eq!(world.survivor.close(USER, ID, false).await.unwrap(), Outcome::Declined);
+        assert_eq!(world.survivor.close(USER, ID, Outcome::Declined).await.unwrap(), Outcome::Declined);
         pass(KEY_LIFE).await;
         let (user, id) = world.books().metadata.clone();
         for _ in 0..2 {
             let outcome = if has_webhook {
                 world.survivor.fulfil(&user, &id, CHARGED).await
             } else {
-                world.survivor.close(USER, ID, false).await
+                world.survivor.close(USER, ID, Outcome::Declined).await
             };
             assert_eq!(outcome.unwrap(), CHARGED);
             world.assert_paid_once().await;
@@ -346,9 +362,9 @@ async fn charge_of_an_instance_that_wakes_after_a_decline_is_credited() {
         world.store.heal();
         let Some(call) = at_the_bank else { continue };
         SystemTime::skip(MAX_AGE * 2);
-        assert_eq!(world.survivor.close(USER, ID, false).await.unwrap(), Outcome::Declined);
+        assert_eq!(world.survivor.close(USER, ID, Outcome::Declined).await.unwrap(), Outcome::Declined);
         assert_ne!(call.await.ok(), Some(Outcome::Declined));
-        assert_eq!(world.survivor.close(USER, ID, false).await.unwrap(), CHARGED);
+        assert_eq!(world.survivor.close(USER, ID, Outcome::Declined).await.unwrap(), CHARGED);
         world.assert_paid_once().await;
         break;
     }

@@ -145,7 +145,7 @@ impl World {
             self.sweep_after(time).await;
             assert_eq!(take_alerts(), 1);
         }
-        self.survivor.close(USER, ID, false).await.unwrap();
+        self.survivor.close(USER, ID, Outcome::Declined).await.unwrap();
         self.sweep_after(PERIOD).await;
         assert_eq!((self.top_up().await, take_alerts()), (Some(Outcome::Declined), 0));
         assert_eq!(self.accounts().await, (vec![], 0));

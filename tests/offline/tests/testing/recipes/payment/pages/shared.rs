@@ -187,14 +187,16 @@ impl Wallets {
 }
 
 impl Wallets {
-    async fn close(&self, user: &str, id: &str, is_charged: bool) -> Result<Outcome> {
+    async fn close(&self, user: &str, id: &str, stated: Outcome) -> Result<Outcome> {
         let request = self.load(user, id).await?;
         ensure!(request.age() > 2 * MAX_AGE, "a charge may still be booked");
-        let outcome = match self.find(&request).await {
-            Ok(Some(cents)) => Outcome::Charged { cents },
-            _ if is_charged => Outcome::Charged { cents: request.terms.cents },
-            Ok(None) => Outcome::Declined,
-            Err(error) => return Err(error),
+        let outcome = match (self.find(&request).await, stated) {
+            (Ok(Some(cents)), _) => Outcome::Charged { cents },
+            (_, Outcome::Charged { cents }) if !(1..=request.terms.cents).contains(&cents) => {
+                bail!("the request was for {} cents", request.terms.cents)
+            }
+            (Err(error), Outcome::Declined) => bail!("a decline needs the search: {error:#}"),
+            _ => stated,
         };
         self.fulfil(user, id, outcome).await?;
         self.finish(user, id).await
