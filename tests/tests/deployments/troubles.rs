@@ -11,7 +11,7 @@ use tairlock_tests::{
     },
     real_time::wait_until,
     targets::tair,
-    test_server::{Endpoint, TestServer},
+    test_server::Endpoint,
 };
 
 use crate::{
@@ -46,14 +46,11 @@ impl Relayed {
     /// Returns a client that has written the value `v`, and has its connections open.
     pub(crate) fn client(&self, driver: &dyn Driver, confirm: Confirm) -> Box<dyn TestClient> {
         let config = Config {
-            endpoint: Some(Endpoint::Url(self.proxy.url())),
             confirm: Some(confirm),
             confirms_writes: true,
-            response: Some(HANG_TIMEOUT),
-            connect: Some(HANG_TIMEOUT),
-            ..Config::default()
+            ..Config::patient(self.proxy.url())
         };
-        let client = driver.client(&TestServer::memory(), &config).expect("a client");
+        let client = driver.connect(&config).expect("a client");
         client.value(&value("v")).overwrite(b"").expect("a value");
         self.proxy.clear();
         client
@@ -290,10 +287,9 @@ mod real_time {
     fn second_round_trip_has_its_own_timeout(driver: &dyn Driver) {
         let server = Server::redis7().start().expect("a server");
         let proxy = Proxy::start(server.addr()).expect("a proxy");
-        let (endpoint, response) = (Some(Endpoint::Url(proxy.url())), Some(Duration::from_secs(3)));
         let config =
-            Config { endpoint, response, connect: Some(HANG_TIMEOUT), ..Config::default() };
-        let client = driver.client(&TestServer::memory(), &config).expect("a client");
+            Config { response: Some(Duration::from_secs(3)), ..Config::patient(proxy.url()) };
+        let client = driver.connect(&config).expect("a client");
         let lock = |key| LockOptions::new(key).ttl(600_000);
         let guards = ["a", "b"].map(|key| take(&*client, &lock(key)));
         // In blocking code, the requests now share the only connection.
