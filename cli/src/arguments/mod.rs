@@ -53,22 +53,67 @@ pub(crate) struct Arguments {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Runs a command while holding a lock.
+    ///
+    /// It needs Linux with the `/proc` of its own PID namespace, and cannot be started through the dynamic
+    /// loader (`ld.so tairlock`). Otherwise it exits with 125 before it takes the lock.
+    ///
+    /// The command receives each SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2 and SIGWINCH exactly
+    /// once. A terminal and systemd signal all processes, so `run` does not forward their signals. It
+    /// forwards a signal that only it has received, after 0.1 s. As process 1 of a container, it also
+    /// forwards SIGTSTP, and reaps orphaned processes. No other signal is forwarded.
+    ///
+    /// While `run` waits for the lock, these signals end it. The exceptions are SIGWINCH and SIGTSTP, which a
+    /// terminal sends for other reasons.
+    ///
+    /// The command writes to the standard output itself. SIGPIPE has its default effect on it, even if the
+    /// caller ignores that signal.
     Run(Box<RunArguments>),
     /// Shows the holders and the waiters of locks, and the state of work that runs once.
+    ///
+    /// The record of such work is in a line that begins with `once:`, with the first 200 characters of its
+    /// result. Below an unknown outcome is the id of its run, for `--run`.
     Inspect(InspectArguments),
     /// Lists the locks that are held, or the records of work that runs once.
+    ///
+    /// It runs `SCAN` on every primary, which does not block the server. Keys that are not locks of tairlock
+    /// are left out.
+    ///
+    /// An unknown outcome blocks its key although the lock is free. A plain `ls` therefore names such keys on
+    /// the standard error, provided that at most 1,000 records match the pattern.
     Ls(LsArguments),
     /// Shows the holders and the waiters of a lock until it is interrupted.
+    ///
+    /// It keeps watching during an outage of the server.
     Watch(WatchArguments),
     /// Releases a lock that another client holds.
+    ///
+    /// The lock may change hands while you read the prompt, so `release` removes only the holders that the
+    /// prompt or `--holder` named. If they no longer hold the lock, it says so and exits with 0. With `--yes`
+    /// and without `--holder`, it removes whoever holds the lock at that moment. On a quorum it prompts once,
+    /// and releases the lock on all servers at the same time.
     Release(ReleaseArguments),
     /// Forgets the result or the unknown outcome of work that runs once, so that it runs again.
+    ///
+    /// With `--run ID`, it removes only the unknown outcome of that run, and otherwise exits with 1. If a run
+    /// holds the lock beyond `--wait`, its record is left alone, and the exit code is 124.
+    ///
+    /// Without `--run`, a key with nothing to remove is no failure, so a script must read `forgotten` in the
+    /// JSON. Any other error ends `forget` at that key.
     Forget(ForgetArguments),
     /// Stores the result of work whose outcome is unknown, so that later calls get it.
+    ///
+    /// `resolve` replaces only an unknown outcome. If the work is already done, has no record, or has another
+    /// run than `--run` names, it changes nothing and exits with 1.
+    ///
+    /// If a run was still in progress and ends with an unknown outcome during `--wait`, it changes nothing
+    /// and exits with 122: examine that run first.
     Resolve(ResolveArguments),
     /// Prints a versioned or a fenced value.
     Get(GetArguments),
     /// Tries each feature, and reports what a crash or a failover of the server can take from its locks.
+    ///
+    /// It examines the confirmation in `TAIRLOCK_CONFIRM`. Given the plain URL of a cluster's node, it
+    /// examines only that node.
     Doctor,
     /// Measures locks on this server, beside the bare commands.
     Bench(BenchArguments),
@@ -214,6 +259,8 @@ pub(crate) struct RunArguments {
     pub(crate) linger: Duration,
 
     /// Leaves the variables that name the server, with its password, in the command's environment.
+    ///
+    /// By default they are removed, so a nested `run` needs this option on the outer one.
     #[arg(long)]
     pub(crate) keep_env: bool,
 
@@ -302,6 +349,9 @@ pub(crate) struct LsArguments {
     pub(crate) pattern: OsString,
 
     /// Shows who waits for whom, and only the locks that have waiters.
+    ///
+    /// It marks cycles. All tasks of a process share one label, so a cycle is a deadlock only if the tasks
+    /// that hold the locks are also the ones that wait.
     #[arg(long)]
     pub(crate) chains: bool,
 

@@ -74,6 +74,10 @@ pub(crate) struct TargetArguments {
     pub(crate) sentinel_password_file: Option<PathBuf>,
 
     /// The certificate of the authority that signed the server's certificate, as PEM.
+    ///
+    /// You can pass a self-signed server certificate as `--ca` if it has the constraint `CA:FALSE`.
+    /// Otherwise, end the URL with `#insecure`: the connection is then encrypted, but the certificate is not
+    /// verified.
     #[arg(long, global = true, env = "TAIRLOCK_CA", hide_env_values = true, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
 
