@@ -65,6 +65,14 @@ pub enum WaitMode {
 ///
 /// The other sets are for proxies at which nothing may be tried. A command that the server then rejects as unknown is
 /// replaced by a script.
+///
+/// # twemproxy
+///
+/// twemproxy closes a connection at each command that it does not know, so the first connect
+/// takes up to five connections. [`CommandSet::Scripts`] avoids that.
+///
+/// With several shards and a set other than `Detect` or `Scripts`, a release may look for
+/// waiters on the wrong shard, so its holder can overtake them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CommandSet {

@@ -28,6 +28,10 @@ const MAX_VALUE_LEN: usize = 64 << 20;
 /// # Ok(()) }
 /// # #[cfg(not(feature = "tokio"))] fn main() {}
 /// ```
+///
+/// A value that its codec could not read back is not written, and the call fails with
+/// `Error::Encode`. In JSON that applies to infinity and NaN; finite floats come back exactly.
+/// JSON has only one `null`, so `Some(None)` is read back as `None`.
 pub struct Codec<T> {
     name: &'static str,
     encode: fn(&T) -> Result<Vec<u8>, BoxError>,

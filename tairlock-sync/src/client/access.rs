@@ -14,6 +14,10 @@ impl ClientBuilder {
     /// that, and uses what it last returned. Its error is shown, and must not contain a secret.
     ///
     /// Open connections log in again before a token ends ([`Credentials::expires_in`]).
+    ///
+    /// A connection that the server has closed meanwhile is replaced. After a rejected login, the
+    /// callback is asked again. If its answer is rejected too, the call fails with
+    /// `BackendErrorKind::Auth`. A throttled login is retried within the call's `wait`.
     /// It applies to a server, the nodes of a cluster, the members of a quorum, and the primary that sentinels name.
     ///
     /// ```no_run

@@ -175,6 +175,9 @@ impl ClientBuilder {
     /// The record takes about 230 bytes for each key that was locked with a [fence](crate::Lock::fence). Choose a shorter
     /// time if each order or request has a key of its own. A fence is the server's time, so fences still increase after
     /// the record has gone, unless the server's clock is set back by more than this time.
+    ///
+    /// Behind twemproxy with several shards, the record is not renewed with its lease. If one term
+    /// of an election lasts longer than this time, `leader` no longer reports its number.
     pub const fn fence_retention(mut self, retention: Duration) -> Self {
         self.config.fence_retention = Some(retention);
         self

@@ -107,6 +107,10 @@ impl ClientBuilder {
     /// slow, or gone, also while this client is built. Each server has a third of the response timeout, and of a third
     /// of the TTL, for its reply. A lock survives the loss of a server, at the price of a command to each server.
     ///
+    /// All servers are asked concurrently. If only a minority grants the lock, it is released
+    /// immediately. A renewal needs as many servers as a grant. It also restores the lock on a
+    /// server that was unreachable or has restarted empty.
+    ///
     /// A lock may not survive a server that loses its data and is back at once: with the lock on a bare majority, that
     /// server may grant it to another client. There are three remedies:
     ///

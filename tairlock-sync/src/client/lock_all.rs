@@ -43,7 +43,14 @@ impl Client {
     /// The locks are acquired in the order of their keys' bytes, by every caller, so that two callers never wait for each
     /// other. A lock that is given twice counts once: with the options of the first, and with the fence and the confirmation
     /// that either asks for. The permits of one semaphore add up. Without any lock, with more than 1,000,000, or with a key in
-    /// two modes, [`LockAll::acquire`] fails.
+    /// two modes, [`LockAll::acquire`] fails before anything is sent.
+    ///
+    /// Of several calls without a wait for the same free keys, one wins. Behind a proxy with
+    /// several shards, and in a client's first call on a cluster, each may get a part and give up.
+    /// Give the keys one hash tag there.
+    ///
+    /// An option that you set on one lock applies to that lock, and an option of [`LockAll`]
+    /// applies to all. `guards.leases().lost()` tells you which lock was lost.
     ///
     /// ```
     /// # fn main() -> Result<(), tairlock_sync::Error> {

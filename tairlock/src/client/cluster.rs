@@ -17,6 +17,11 @@ impl ClientBuilder {
     /// the caller's deadline, on the node that then serves the key. A failover can lose the last writes, because
     /// replication is asynchronous: a lock that is lost in this way is noticed at its next renewal at the latest.
     ///
+    /// While a slot migrates, some calls have to wait for the end of the migration: a lock with a
+    /// fencing token, an update of several values of which one is new, a confirmed update that
+    /// changes nothing, and the acquires and releases of read/write locks and semaphores. Renewals
+    /// go on.
+    ///
     /// [`ClientBuilder::build`] fails as for one server, and with [`ConfigError::Address`] if there is no address, or
     /// one that has a database or is a unix socket. If the servers form no cluster, the error's kind is
     /// [`BackendErrorKind::Config`](crate::BackendErrorKind::Config).

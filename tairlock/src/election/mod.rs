@@ -63,8 +63,13 @@ impl Election {
     /// Candidates are elected in the order of their calls, so a leader that campaigns again goes to the back. The guard renews
     /// the term until it is dropped or resigns. After a leader's death, the next candidate leads when the TTL ends.
     ///
+    /// A candidate that dies while it waits delays the next one briefly. While the leadership is
+    /// reserved for it, `leader` and observers may name it.
+    ///
     /// While a server or the network fails, a replica is absent, or the server has no memory, the call waits, and logs one
     /// warning for the outage. It returns such an error only at the end of its wait.
+    ///
+    /// It also waits while the server rejects the access token of a `credentials` callback.
     ///
     /// # Errors
     /// - [`Error::TimedOut`]: others led for all of the wait ([`Election::wait`], without an end by default).

@@ -75,6 +75,8 @@ impl Lock {
 
     /// Acquires the lock if it is free now. `Ok(None)` means that another holder has it.
     ///
+    /// If this client is just releasing the key in the background, the call waits for that first.
+    ///
     /// # Errors
     /// As [`Lock::acquire`], but never [`Error::Busy`], [`Error::TimedOut`] or [`Error::WouldDeadlock`].
     ///

@@ -143,6 +143,9 @@ impl TestStore {
     ///
     /// Leases are then renewed or lost, their holders know it, and waiters hold their locks or have given up.
     ///
+    /// A long `duration` costs real processor time: a lock with a TTL of 10 s is renewed a thousand
+    /// times in an hour.
+    ///
     /// # Panics
     /// If a call that is due does not proceed for 10 s of real time.
     ///

@@ -201,6 +201,9 @@ impl Idempotency {
     }
 
     /// Sets the largest response body that is stored, in bytes. Defaults to 1 MiB.
+    ///
+    /// A larger one is streamed to the client without being stored. Its request counts as done, and
+    /// retries get 409 `not-kept`.
     pub fn response_limit(self, bytes: usize) -> Self {
         self.set(|config| config.response_limit = bytes)
     }
@@ -275,8 +278,15 @@ impl Idempotency {
     /// Among those, `unfinished` means "pending": the work may be done or still going on, so the
     /// client must keep its key, and never send the request with a new one.
     ///
+    /// `not-kept` becomes 422 too, as does an error of a lock or a value that leaves the outcome
+    /// unknown. So `busy` and `too-many-requests` become 503 only if nothing was executed.
+    ///
     /// This covers the layer's own rejections, and a `LockRejection` in the response to a request with a key. It leaves
     /// alone the handler's own responses, and a status that your [`rejection_handler`](Self::rejection_handler) has changed.
+    ///
+    /// It changes neither the rejections of layers outside, nor an `Err` of an actix middleware.
+    /// The statuses 400, 403, 404, 413 and 422 stay, because no client retries them, and so does
+    /// 500 `misconfigured`.
     pub fn retry_statuses(self, is_on: bool) -> Self {
         self.set(|config| config.has_retry_statuses = is_on)
     }
@@ -286,6 +296,8 @@ impl Idempotency {
     /// The request then counts as completed: it is never executed again, and no operator finds it among the unknown
     /// outcomes. A `LockRejection`, a 5xx with `Retry-After`, and a response that states its [`RequestOutcome`] keep their meaning.
     /// If you set an [`outcome`](Self::outcome) function, that alone decides, and this option has no effect.
+    ///
+    /// curl and the Stripe SDK retry a replayed 500 until their attempts are used up.
     pub fn replay_server_errors(self, is_on: bool) -> Self {
         self.set(|config| config.replays_server_errors = is_on)
     }

@@ -39,6 +39,12 @@ use crate::{
 /// Needs a tokio runtime. A request that has begun runs in a task of its own, so that it completes even
 /// if its client disconnects. The task is in the request's tracing span, and sees no task-local value.
 ///
+/// If the layer is applied twice with one scope, the inner one passes the request on.
+///
+/// The layer departs from the IETF draft of the header in three ways: a retry waits for a
+/// request that is still running, a key needs no quotes, and the retry of a failed request is
+/// answered by its [outcome](crate::idempotency::RequestOutcome::from_response).
+///
 /// ```
 /// use std::{convert::Infallible, sync::atomic::{AtomicU32, Ordering}};
 ///
