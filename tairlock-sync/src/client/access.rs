@@ -18,7 +18,8 @@ impl ClientBuilder {
     /// A connection that the server has closed meanwhile is replaced. After a rejected login, the
     /// callback is asked again. If its answer is rejected too, the call fails with
     /// `BackendErrorKind::Auth`. A throttled login is retried within the call's `wait`.
-    /// It applies to a server, the nodes of a cluster, the members of a quorum, and the primary that sentinels name.
+    ///
+    /// The callback applies to a server, the nodes of a cluster, the members of a quorum, and the primary that sentinels name.
     ///
     /// ```no_run
     /// # fn main() -> Result<(), tairlock_sync::Error> {
