@@ -2,7 +2,7 @@
 
 use std::{pin::Pin, time::Duration};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use tairlock::{
     Client, Confirm, KeyBuilder, distributed_lock, optimistic_retry, run_once,
