@@ -13,7 +13,7 @@ use std::{
 };
 
 use futures_util::{FutureExt as _, future::FusedFuture};
-use tairlock_core::driver::BoxFuture;
+use tairlock_core::{driver::BoxFuture, scope::cancellation::DropCause};
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     task::{self, LocalSet},
@@ -21,7 +21,7 @@ use tokio::{
 
 thread_local! {
     /// The sets that have tasks, by the task that polls them. That one must be `Send`, and a set is not.
-    static SETS: RefCell<HashMap<task::Id, LocalSet>> = RefCell::default();
+    static SETS: RefCell<HashMap<task::Id, Unfinished>> = RefCell::default();
 }
 
 /// Runs `body` in `runtime`. If that has a single thread, the body can spawn local tasks.
@@ -43,19 +43,19 @@ struct LocalTasks(task::Id);
 impl LocalTasks {
     /// Polls `body` and the tasks, and is ready when all have ended.
     fn poll_with(&self, body: &mut (impl FusedFuture + Unpin), cx: &mut Context<'_>) -> Poll<()> {
-        let mut set = self.take().unwrap_or_default();
+        let mut set = self.take().and_then(|mut it| it.0.take()).unwrap_or_default();
         if !body.is_terminated() {
             let _entered = set.enter();
             _ = body.poll_unpin(cx);
         }
         if set.poll_unpin(cx).is_pending() {
-            SETS.with_borrow_mut(|sets| sets.insert(self.0, set));
+            SETS.with_borrow_mut(|sets| sets.insert(self.0, Unfinished(Some(set))));
             return Poll::Pending;
         }
         if body.is_terminated() { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    fn take(&self) -> Option<LocalSet> {
+    fn take(&self) -> Option<Unfinished> {
         SETS.try_with(|sets| sets.borrow_mut().remove(&self.0)).ok()?
     }
 }
@@ -63,5 +63,16 @@ impl LocalTasks {
 impl Drop for LocalTasks {
     fn drop(&mut self) {
         drop(self.take());
+    }
+}
+
+/// A set whose tasks have not ended. Only the end of its runtime or of its thread drops it.
+struct Unfinished(Option<LocalSet>);
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        // A task has sent a write under a guard of its own. After a release, the next holder would
+        // read before that write commits.
+        DropCause::RuntimeEnd.during(|| self.0 = None);
     }
 }

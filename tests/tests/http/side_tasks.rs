@@ -41,9 +41,11 @@ impl Bank {
         self.debits.send(observed).expect("the test listens");
         _ = reset.await;
         assert_eq!(rt::spawn(async { thread::current().id() }).await.expect("a task"), worker);
+        let of_mail = self.locks.lock("mail").wait(HANG_TIMEOUT).acquire().await?;
         _ = steps.send("credit");
         let (_body, has_ended) = oneshot::channel::<()>();
         rt::spawn(async move {
+            let _guard = of_mail;
             _ = has_ended.await;
             _ = steps.send("mail");
         });
@@ -165,6 +167,8 @@ async fn end_of_the_worker_drops_side_tasks_and_keeps_the_key() {
         // Releases are sent in their order, so one of the body would be complete after this one.
         drop(service.locks.lock("later").acquire().await.expect("a free lock"));
         drop(service.locks.lock("later").wait(HANG_TIMEOUT).acquire().await.expect("a release"));
-        assert!(service.locks.inspect("item:1").await.expect("in memory").is_some(), "{form}");
+        for key in ["item:1", "mail"] {
+            assert!(service.locks.inspect(key).await.expect("in memory").is_some(), "{form} {key}");
+        }
     }
 }
