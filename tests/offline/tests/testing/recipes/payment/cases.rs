@@ -186,6 +186,43 @@ async fn changed_retry_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn id_that_fits_no_key_is_refused_before_the_charge() {
+    let world = World::new(&[]);
+    for id in [String::new(), ":".repeat(13_108)] {
+        let error = world.survivor.top_up(terms(USER, &id, 500, "visa")).await.unwrap_err();
+        assert!(error.is::<InvalidId>(), "{error}");
+    }
+    world.survivor.top_up(terms(USER, &":".repeat(255), 500, "visa")).await.unwrap();
+    assert_eq!(world.accounts().await, (vec![500], 500));
+}
+
+#[tokio::test(start_paused = true)]
+async fn request_of_a_later_version_is_left_to_that_version() {
+    let world = World::new(&[Trouble::TooManyRequests]);
+    assert_eq!(world.top_up().await, None);
+    let key = KeyBuilder::new().literal("request:").value(USER).literal(":").value(ID);
+    let stored = world.survivor.client.versioned::<String>(key).text();
+    let request = stored.read().await.unwrap().unwrap().value;
+    let request = request.replace(r#""card""#, r#""currency":"JPY","card""#);
+    stored.overwrite(&request).await.unwrap();
+    world.sweep_after(PERIOD).await;
+    assert_eq!(world.accounts().await, (vec![], 0));
+    assert_eq!(stored.read().await.unwrap().unwrap().value, request);
+    assert!(world.is_listed().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn second_capture_is_credited_in_any_order_of_webhooks() {
+    let world = World::new(&[]);
+    world.books().shortfall = 200;
+    assert_eq!(world.top_up().await, Some(Outcome::Charged { cents: 300 }));
+    for cents in [500, 300, 500] {
+        world.victim.fulfil(USER, ID, Outcome::Charged { cents }).await.unwrap();
+        assert_eq!((world.top_up().await, world.balance(USER).await), (Some(CHARGED), 500));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn webhooks_beside_a_rerun_credit_once() {
     let world = World::new(&[Trouble::LostReply]);
     assert_eq!(world.top_up().await, None);

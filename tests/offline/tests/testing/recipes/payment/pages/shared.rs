@@ -12,8 +12,9 @@ struct Wallets {
     bank: Bank,
 }
 
-/// Add your own fields here, so that `store` compares them.
+/// Add your own fields here, so that `store` compares them. A later one needs `#[serde(default)]`.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)] // An older instance must not charge without it.
 struct Terms {
     user: String,
     id: String,
@@ -39,19 +40,25 @@ impl Request {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+/// In this order, a charge replaces a decline or a smaller charge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Outcome {
-    Charged { cents: u64 },
     Declined,
+    Charged { cents: u64 },
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("this id belongs to a request with other terms")]
 struct RequestChanged;
 
+#[derive(Debug, thiserror::Error)]
+#[error("an id must have 1 to 255 bytes")]
+struct InvalidId;
+
 impl Wallets {
     async fn top_up(&self, terms: Terms) -> Result<Outcome> {
-        let Terms { user, id, .. } = &terms.clone();
+        let Terms { user, id, wallet, .. } = &terms.clone();
+        ensure!([user, id, wallet].iter().all(|id| (1..=255).contains(&id.len())), InvalidId);
         // Unlike `format!`, this keeps the ids ("a:b", "c") and ("a", "b:c") apart.
         let reference = KeyBuilder::new().literal("topup:").value(user).literal(":").value(id);
         let reference = String::from_utf8(reference.finish())?;
@@ -110,14 +117,14 @@ impl Wallets {
     async fn credit(
         &self,
         #[value(default = 0)] balance: &mut u64,
-        #[value(default = false)] is_credited: &mut bool,
+        #[value(default = 0)] credited: &mut u64,
         wallet: &str,
         reference: &str,
         cents: u64,
     ) -> Result<()> {
-        if !*is_credited {
-            *balance = balance.checked_add(cents).context("the wallet is full")?;
-            *is_credited = true;
+        if cents > *credited {
+            *balance = balance.checked_add(cents - *credited).context("the wallet is full")?;
+            *credited = cents;
         }
         Ok(())
     }
@@ -130,10 +137,7 @@ impl Wallets {
         id: &str,
         outcome: Outcome,
     ) -> Result<Outcome> {
-        // A charge is final, whereas a decline gives way to a charge that appears later.
-        if let Some(charged @ Outcome::Charged { .. }) = request.outcome {
-            return Ok(charged);
-        }
+        let outcome = outcome.max(request.outcome.unwrap_or(outcome));
         request.outcome = Some(outcome);
         Ok(outcome)
     }
@@ -141,20 +145,17 @@ impl Wallets {
 
 impl Wallets {
     async fn finish(&self, user: &str, id: &str) -> Result<Outcome> {
-        let outcome = self.pay(user.to_owned(), id.to_owned()).await;
-        if let Ok(Outcome::Declined) = outcome {
-            // The record keeps a decline even after a charge has replaced it in the request.
-            return Ok(self.load(user, id).await?.outcome.unwrap_or(Outcome::Declined));
+        let run = self.pay(user.to_owned(), id.to_owned()).await;
+        match self.load(user, id).await {
+            // Unlike the record, the request also knows of later webhooks.
+            Ok(Request { outcome: Some(latest), .. }) => return run.and(Ok(latest)),
+            Ok(request) if request.age() < ALERT_AGE => {}
+            Ok(request) => tracing::error!(user, id, request.reference, "a payment is overdue"),
+            Err(error) if error.downcast_ref().is_some_and(tairlock::Error::is_transient) => {}
+            Err(error) => tracing::error!(user, id, %error, "a payment is overdue"),
         }
-        if outcome.is_err() {
-            match self.load(user, id).await {
-                Ok(request) if request.outcome.is_some() || request.age() < ALERT_AGE => {}
-                Ok(request) => tracing::error!(user, id, request.reference, "a payment is overdue"),
-                Err(error) if error.downcast_ref().is_some_and(tairlock::Error::is_transient) => {}
-                Err(error) => tracing::error!(user, id, %error, "a payment is overdue"),
-            }
-        }
-        outcome
+        run?;
+        bail!("the latest outcome cannot be read")
     }
 
     #[distributed_lock(
