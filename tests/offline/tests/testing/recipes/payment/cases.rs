@@ -223,6 +223,16 @@ async fn second_capture_is_credited_in_any_order_of_webhooks() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn statement_counts_although_the_search_shows_less() {
+    let world = World::new(&[]);
+    world.books().shortfall = 200;
+    assert_eq!(world.top_up().await, Some(Outcome::Charged { cents: 300 }));
+    pass(KEY_LIFE).await;
+    assert_eq!(world.survivor.close(USER, ID, CHARGED).await.unwrap(), CHARGED);
+    assert_eq!(world.balance(USER).await, 500);
+}
+
+#[tokio::test(start_paused = true)]
 async fn webhooks_beside_a_rerun_credit_once() {
     let world = World::new(&[Trouble::LostReply]);
     assert_eq!(world.top_up().await, None);

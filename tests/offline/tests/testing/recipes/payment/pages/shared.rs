@@ -191,12 +191,13 @@ impl Wallets {
     async fn close(&self, user: &str, id: &str, stated: Outcome) -> Result<Outcome> {
         let request = self.load(user, id).await?;
         ensure!(request.age() > 2 * MAX_AGE, "a charge may still be booked");
-        let outcome = match (self.find(&request).await, stated) {
-            (Ok(Some(cents)), _) => Outcome::Charged { cents },
-            (_, Outcome::Charged { cents }) if !(1..=request.terms.cents).contains(&cents) => {
-                bail!("the request was for {} cents", request.terms.cents)
-            }
-            (Err(error), Outcome::Declined) => bail!("a decline needs the search: {error:#}"),
+        if let Outcome::Charged { cents } = stated {
+            let asked = request.terms.cents;
+            ensure!((1..=asked).contains(&cents), "the request was for {asked} cents");
+        }
+        let outcome = match self.find(&request).await {
+            Ok(Some(cents)) => stated.max(Outcome::Charged { cents }),
+            Err(error) if stated == Outcome::Declined => bail!("a decline needs a search: {error}"),
             _ => stated,
         };
         self.fulfil(user, id, outcome).await?;
