@@ -227,6 +227,7 @@ async fn statement_counts_although_the_search_shows_less() {
     let world = World::new(&[]);
     world.books().shortfall = 200;
     assert_eq!(world.top_up().await, Some(Outcome::Charged { cents: 300 }));
+    assert!(take_errors().contains("a charge differs from its request"));
     pass(KEY_LIFE).await;
     assert_eq!(world.survivor.close(USER, ID, CHARGED).await.unwrap(), CHARGED);
     assert_eq!(world.balance(USER).await, 500);

@@ -104,6 +104,9 @@ impl Wallets {
     async fn fulfil(&self, user: &str, id: &str, outcome: Outcome) -> Result<Outcome> {
         if let Outcome::Charged { cents } = outcome {
             let request = self.load(user, id).await?;
+            if cents != request.terms.cents {
+                tracing::error!(user, id, cents, "a charge differs from its request");
+            }
             self.credit(&request.terms.wallet, &request.reference, cents).await?;
         }
         self.conclude(user, id, outcome).await
