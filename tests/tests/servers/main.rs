@@ -27,6 +27,7 @@ mod listing;
 mod lost_replies;
 mod migration;
 mod moved_to_tair;
+#[cfg(feature = "tokio")]
 mod not_acquired;
 mod outages;
 #[cfg(feature = "tokio")]
@@ -45,6 +46,7 @@ mod renewal;
 mod subscriber;
 mod transactions;
 mod turns;
+#[cfg(feature = "tokio")]
 mod updates;
 mod user_pool;
 mod values;
