@@ -83,7 +83,7 @@ static SUITES: &[Suite] = &[
     },
     Suite {
         prefixes: &["overload::"],
-        folders: &["proto/limiter/"],
+        folders: &["proto/limiter/", "driver/limited.rs"],
         is_exhaustive: true,
         ..all(Level::Memory, "real_clients")
     },
