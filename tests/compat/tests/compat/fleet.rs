@@ -10,7 +10,7 @@ use crate::{
     tair,
 };
 
-const RELEASE: &str = "6131bdd7";
+const RELEASE: &str = "8a370673";
 const TURNS: usize = 25;
 
 /// The program of one revision, at one server.
