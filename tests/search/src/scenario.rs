@@ -1,0 +1,190 @@
+//! [`Scenario`]: all that a seed decides.
+
+use std::time::Duration;
+
+use tairlock::{CommandSet, Confirm};
+use tairlock_offline::random::Random;
+
+use crate::{
+    client::Setup,
+    ms,
+    servers::{Front, Latency},
+    trouble::{Kind, Trouble},
+    work::Work,
+};
+
+/// The beginning of the traffic, and of the first trouble.
+pub const START: Duration = ms(2_000);
+pub const ONSET: Duration = ms(6_000);
+
+/// The grace period of `degrading_after`.
+pub const GRACE: Duration = ms(6_000);
+
+#[derive(Clone, Debug)]
+pub struct Scenario {
+    pub seed: u64,
+    /// More than one are a quorum.
+    pub members: usize,
+    pub replicas: u32,
+    pub has_spare_replicas: bool,
+    pub front: Front,
+    pub is_redis_70: bool,
+    pub latency: Latency,
+    /// What a server can execute, as a multiple of the load; `None` has no limit.
+    pub capacity: Option<f64>,
+    pub clients: usize,
+    pub setup: Setup,
+    /// The kinds of calls, which take turns.
+    pub works: Vec<Work>,
+    /// The calls in a second. They arrive at random, whether or not earlier ones have ended.
+    pub rate: u32,
+    pub ttl: Duration,
+    pub wait: Duration,
+    /// Whether each client also wants to lead: by an election, or on a quorum by a lock.
+    pub has_leader: bool,
+    pub troubles: Vec<Trouble>,
+}
+
+impl Scenario {
+    /// Returns two clients with the default settings on one healthy server.
+    pub fn calm(seed: u64) -> Self {
+        Self {
+            seed,
+            members: 1,
+            replicas: 0,
+            has_spare_replicas: true,
+            front: Front::Direct,
+            is_redis_70: true,
+            latency: Latency::NEAR,
+            capacity: None,
+            clients: 2,
+            setup: Setup::PLAIN,
+            works: Work::ALL.into(),
+            rate: 10,
+            ttl: ms(10_000),
+            wait: ms(3_000),
+            has_leader: false,
+            troubles: Vec::new(),
+        }
+    }
+
+    pub fn draw(seed: u64) -> Self {
+        let (it, mut scenario) = (&mut Random::new(seed), Self::calm(seed));
+        scenario.setup.is_pooled = it.chance(400);
+        scenario.setup.response_timeout = ms(it.pick(&[500, 1_000, 1_000, 1_000, 1_000, 2_000]));
+        scenario.setup.connect_timeout = scenario.setup.response_timeout.max(ms(1_000));
+        scenario.ttl = ms(it.pick(&[1_000, 2_000, 10_000, 10_000, 30_000, 30_000]));
+        scenario.wait = ms(it.pick(&[0, 3_000, 3_000, 10_000]));
+        scenario.is_redis_70 = it.chance(500);
+        let is_loaded = it.chance(450);
+        match it.below(10) {
+            0..2 => scenario.members = it.pick(&[3, 3, 5]),
+            2..4 => scenario.draw_replicas(it),
+            4..8 if !is_loaded => scenario.draw_replicas(it),
+            _ => {}
+        }
+        if is_loaded {
+            scenario.draw_load(it)
+        } else {
+            scenario.draw_light_work(it)
+        }
+        scenario.troubles.push(Trouble::draw(it, &scenario, ONSET));
+        if it.chance(350) {
+            let at = ONSET + it.ms(0, 6_000);
+            scenario.troubles.push(Trouble::draw(it, &scenario, at));
+        }
+        scenario
+    }
+
+    fn draw_replicas(&mut self, it: &mut Random) {
+        self.replicas = it.pick(&[1, 1, 2]);
+        self.has_spare_replicas = it.chance(600);
+        self.front = if it.chance(650) {
+            Front::Direct
+        } else {
+            it.pick(&[Front::KnownProxy, Front::HiddenProxy, Front::HiddenProxy])
+        };
+        let confirm = it.pick(&[
+            Confirm::replicas(self.replicas),
+            Confirm::degrading_after(self.replicas, GRACE),
+        ]);
+        self.setup.confirm = if it.chance(200) { confirm.timeout(ms(3_000)) } else { confirm };
+        if !self.is_redis_70 && it.chance(300) {
+            self.setup.command_set = CommandSet::Valkey;
+        }
+        // As the manual advises.
+        self.ttl = GRACE * 2 + ms(10_000);
+    }
+
+    /// Many calls of one kind on keys of their own, which a slow or a small server may not carry.
+    fn draw_load(&mut self, it: &mut Random) {
+        use Work::{Lock, Payment, Read, Transfer, Update};
+        let work = it.pick(&[Lock, Lock, Lock, Payment, Payment, Update, Transfer, Read]);
+        self.works = vec![if self.members > 1 { Lock } else { work }];
+        (self.clients, self.rate) = (it.pick(&[1, 1, 2, 4]), it.pick(&[20, 30, 45, 70, 110]));
+        // This bounds the time that a seed takes.
+        self.rate = self.rate.min(270 / self.works[0].requests());
+        self.capacity = it.chance(550).then(|| it.pick(&[0.5, 1.25, 1.5, 2.0, 3.0]));
+        let shares: &[f64] = match self.capacity {
+            Some(_) => &[0.002, 0.002, 0.03, 0.1, 0.3],
+            None => &[0.03, 0.2, 0.4, 0.5, 0.55, 0.6, 0.6, 0.8],
+        };
+        self.draw_latency(it, shares);
+    }
+
+    /// Few calls of all kinds, also on shared keys.
+    fn draw_light_work(&mut self, it: &mut Random) {
+        if self.members > 1 {
+            self.works = vec![Work::Lock, Work::SharedLock];
+        } else if it.chance(400) {
+            self.works = vec![it.pick(&[Work::LockedUpdate, Work::Payment, Work::SharedUpdate])];
+        }
+        (self.clients, self.rate) = (it.pick(&[2, 2, 3]), it.pick(&[2, 4, 8]));
+        self.has_leader = it.chance(600);
+        self.draw_latency(it, &[0.002, 0.002, 0.03, 0.03, 0.1]);
+    }
+
+    /// The longest usual round trip is one of these `shares` of the timeout.
+    fn draw_latency(&mut self, it: &mut Random, shares: &[f64]) {
+        let longest = self.timeout().mul_f64(it.pick(shares));
+        let shortest = longest.mul_f64(it.pick(&[1.0, 0.05, 0.6, 0.3]));
+        let rare = longest.max(self.timeout().mul_f64(it.pick(&[0.0, 0.0, 0.3, 0.6, 0.6, 0.9])));
+        self.latency = Latency { shortest, longest, rare };
+    }
+
+    /// Returns the time that a reply has, which a short TTL and a quorum shorten.
+    pub fn timeout(&self) -> Duration {
+        self.setup.response_timeout.min(self.ttl / 3) / if self.members > 1 { 3 } else { 1 }
+    }
+
+    /// Returns the time that a server needs for one request.
+    pub fn cost(&self) -> Duration {
+        let load = f64::from(self.rate * self.works[0].requests());
+        self.capacity.map_or(Duration::ZERO, |it| Duration::from_secs_f64(1.0 / (it * load)))
+    }
+
+    /// Returns whether even the idle server takes more than 60 % of the timeout for some replies.
+    pub fn has_slow_replies(&self) -> bool {
+        self.latency.rare > self.timeout().mul_f64(0.6)
+    }
+
+    /// Returns whether the spare capacity is less than eight calls for each client, in the time that the slowest reply
+    /// leaves of its timeout.
+    pub fn has_small_server(&self) -> bool {
+        let calls = (self.timeout() - self.latency.rare).as_secs_f64() * f64::from(self.rate);
+        self.capacity.is_some_and(|it| (it - 1.0) * calls < 8.0 * self.clients as f64)
+    }
+
+    pub fn has_failover(&self) -> bool {
+        self.troubles.iter().any(|it| matches!(it.kind, Kind::Failover(..)))
+    }
+
+    /// Returns the time by which the effects of the troubles must have ended: 10 s after them, plus 1.5 times what the
+    /// spare capacity needs for their backlog.
+    pub fn recovery_deadline(&self) -> Duration {
+        let end = self.troubles.iter().map(Trouble::end).max().unwrap_or(ONSET);
+        let backlog: Duration = self.troubles.iter().map(|it| it.lasts).sum();
+        let spare = self.capacity.map(|it| it - 1.0).filter(|&it| it > 0.0);
+        end + ms(10_000) + spare.map_or(Duration::ZERO, |it| backlog.mul_f64(1.5 / it))
+    }
+}

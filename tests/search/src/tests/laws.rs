@@ -1,0 +1,57 @@
+//! The judge sees what it is meant to see.
+
+use tairlock::Confirm;
+
+use crate::{
+    client::Setup,
+    judge::{Verdict, judge},
+    ms,
+    run::Run,
+    scenario::{ONSET, Scenario},
+    step_back::step_back,
+    trouble::{Cause, Fate, Kind, Trouble},
+    work::Work,
+};
+
+fn troubled(seed: u64, kind: Kind, millis: u64) -> Scenario {
+    let trouble = Trouble { kind, at: ONSET, lasts: ms(millis), member: None };
+    Scenario { troubles: vec![trouble], ..Scenario::calm(seed) }
+}
+
+#[test]
+fn seed_decides_the_whole_run() {
+    for seed in 0..20 {
+        let play = || Run::play(&Scenario::draw(seed), ms(15_000));
+        assert!(play() == play(), "seed {seed}");
+    }
+}
+
+#[test]
+fn failover_is_unsafe_only_without_confirm() {
+    let failover = Kind::Failover(Cause::StalledReplication, ms(1_000), Fate::StaysOpen(500));
+    for (work, breach) in [
+        (Work::SharedLock, "2 holders"),
+        (Work::Payment, "charged twice"),
+        (Work::Update, "is 0 after"),
+        (Work::LockedUpdate, "reads"),
+    ] {
+        let breaches = |confirm| {
+            (0..8).filter_map(move |seed| {
+                let (setup, works) = (Setup { confirm, ..Setup::PLAIN }, vec![work]);
+                let scenario =
+                    Scenario { replicas: 1, setup, works, ..troubled(seed, failover, 4_000) };
+                Run::play(&scenario, ms(15_000)).breach
+            })
+        };
+        assert!(breaches(Confirm::none()).any(|it| it.contains(breach)), "{work:?}");
+        assert_eq!(breaches(Confirm::replicas(1)).next(), None, "{work:?}");
+    }
+}
+
+#[test]
+fn call_that_fails_in_a_clean_seed_is_a_step_back() {
+    let [brief, long] = [400, 10_000].map(|millis| judge(&troubled(0, Kind::Stall, millis)));
+    assert_eq!([brief.verdict, long.verdict], [Verdict::Clean, Verdict::Recovered]);
+    assert!(step_back(&brief, &long).is_some());
+    assert!(step_back(&long, &brief).is_none());
+}
