@@ -86,9 +86,6 @@ pub fn check_subscribed(reply: Option<&Reply>) -> Result<(), BackendError> {
 pub fn check_tracking(reply: Option<&Reply>) -> Result<(), BackendError> {
     match reply {
         Some(Reply::Ok) => Ok(()),
-        Some(Reply::Error(error)) if error.kind() == BackendErrorKind::Server => {
-            Err(BackendError::new(BackendErrorKind::Unsupported, error.to_string()))
-        }
         Some(Reply::Error(error)) => Err(error.clone()),
         _ => {
             Err(BackendError::new(BackendErrorKind::Unsupported, "the server does not track keys"))

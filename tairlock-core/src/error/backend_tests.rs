@@ -196,3 +196,33 @@ fn address_is_prepended_once() {
     let error = BackendError::new(BackendErrorKind::Unreachable, "refused").at_address("a:1");
     assert_eq!(error.at_address("a:1").to_string(), "a:1: refused");
 }
+
+#[test]
+fn tairs_brief_errors_are_refusals_only_outside_scripts() {
+    for code in ["DISABLE", "THROTTLED"] {
+        for (line, is_refusal) in [
+            (format!("{code} not now"), true),
+            (format!("ERR {code} not now"), true),
+            (format!("ERR {code}X not now"), false),
+            (format!("{code} not now script: 7b, on @user_script:3."), false),
+            (format!("ERR {code} not now script: 7b, on @user_script:3."), false),
+            (
+                format!(
+                    "ERR Error running script (call to f_7b): @user_script:3: ERR {code} not now"
+                ),
+                false,
+            ),
+            (format!("@user_script: 3: -{code} not now"), false),
+        ] {
+            let (first, detail) = line.split_once(' ').unwrap();
+            let error = BackendError::from_server(first, detail);
+            assert_eq!(
+                (error.is_transient(), error.is_ambiguous()),
+                (is_refusal, !is_refusal),
+                "{line}"
+            );
+            assert_eq!(error.is_connection_error(), is_refusal && code == "DISABLE", "{line}");
+            assert!(error.may_pass(), "{line}");
+        }
+    }
+}

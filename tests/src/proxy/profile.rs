@@ -21,6 +21,8 @@ pub enum Profile {
     Serverless,
     /// `TIME` returns integers to a script, in steps of a millisecond, as Dragonfly's does.
     IntegerTime,
+    /// Scripts may not call `TIME`, as users reported of ElastiCache Serverless in 2024.
+    NoTime,
     /// `SET … NX GET` returns nil for a key that exists, as Upstash documents it.
     NilIfBusy,
     /// The commands of scripts are listed but switched off, as they are in Garnet by default.
@@ -50,6 +52,13 @@ const INTEGER_TIME: &str = "local server = redis \
     local redis = setmetatable({call = with_integer_time(server.call), \
     pcall = with_integer_time(server.pcall)}, {__index = server}) ";
 
+/// As [`INTEGER_TIME`], with a command in the place of `TIME` that the server itself forbids in scripts.
+const NO_TIME: &str = "local server = redis \
+    local function without_time(call) return function(name, ...) \
+    return call(name == 'TIME' and 'SAVE' or name, ...) end end \
+    local redis = setmetatable({call = without_time(server.call), \
+    pcall = without_time(server.pcall)}, {__index = server}) ";
+
 /// Does what `SET … NX GET` does, and returns nil in any case.
 const SET_WITHOUT_REPLY: &str = "redis.call('SET', KEYS[1], unpack(ARGV))";
 
@@ -58,7 +67,7 @@ const SET_WITHOUT_REPLY: &str = "redis.call('SET', KEYS[1], unpack(ARGV))";
 pub(super) struct StandIn {
     profile: Profile,
     replica: Option<TcpStream>,
-    /// The scripts that [`Profile::IntegerTime`] has rewritten, by the digest that clients know.
+    /// The scripts that the profile has rewritten, by the digest that clients know.
     scripts: Vec<(String, Vec<u8>)>,
 }
 
@@ -89,7 +98,10 @@ impl StandIn {
                 tair_refusal(words).map_or(Treatment::Forward, |text| error(&text))
             }
             Profile::Serverless if lacks(&["CONFIG"]) => Treatment::Answer(Fault::Unknown),
-            Profile::IntegerTime if is_any(&["EVAL", "EVALSHA"]) => self.with_integer_time(words),
+            Profile::IntegerTime if is_any(&["EVAL", "EVALSHA"]) => {
+                self.behind(INTEGER_TIME, words)
+            }
+            Profile::NoTime if is_any(&["EVAL", "EVALSHA"]) => self.behind(NO_TIME, words),
             Profile::NilIfBusy if is_any(&["SET"]) && has_options(words, ["NX", "GET"]) => {
                 let script = ["EVAL", SET_WITHOUT_REPLY, "1"].map(Vec::from);
                 Treatment::Rewrite(pack(&[&script, &words[1..]].concat()))
@@ -101,12 +113,12 @@ impl StandIn {
         }
     }
 
-    /// Sends the script behind [`INTEGER_TIME`]. The server knows that text under another digest than the client does.
-    fn with_integer_time(&mut self, words: &[Vec<u8>]) -> Treatment {
+    /// Sends the script behind `prelude`. The server knows that text under another digest than the client does.
+    fn behind(&mut self, prelude: &str, words: &[Vec<u8>]) -> Treatment {
         let [_, script, rest @ ..] = words else { return Treatment::Forward };
         let digest = if begins_with(words, "EVAL") {
             let digest = sha1_smol::Sha1::from(script).digest().to_string();
-            self.scripts.push((digest.clone(), [INTEGER_TIME.as_bytes(), script].concat()));
+            self.scripts.push((digest.clone(), [prelude.as_bytes(), script].concat()));
             digest.into_bytes()
         } else {
             script.clone()

@@ -43,6 +43,7 @@ mod reference;
 mod regressions;
 mod renewal;
 #[cfg(feature = "tokio")]
+mod script_time;
 mod subscriber;
 mod transactions;
 mod turns;

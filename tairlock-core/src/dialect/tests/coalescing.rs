@@ -175,3 +175,13 @@ fn failure_of_the_second_request_leaves_the_successes() {
     let expected = Response::Batch(vec![Err(timeout.clone()), Ok(Response::Released)]);
     assert_eq!(pipeline.exchanges[0].on_failure(timeout), Ok(expected));
 }
+
+#[test]
+fn coalescing_resumes_after_an_error() {
+    let (capabilities, ops) = (plain_server(), [release("a"), release("b")]);
+    let mut pipeline = Pipeline::send(&ops, &capabilities);
+    pipeline.reply(vec![Reply::Error(BackendError::from_server("ERR", "new"))]);
+    pipeline.exchanges[0].on_replies(vec![Reply::Int(1), Reply::Int(0)]);
+    let resumed = (0..6_000).position(|_| Pipeline::send(&ops, &capabilities).sent.len() == 1);
+    assert_eq!(resumed, Some(5_000));
+}

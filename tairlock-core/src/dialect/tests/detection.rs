@@ -151,5 +151,5 @@ fn refused_subscription_or_tracking_is_noticed() {
     assert!(is_subscribed(Some(&confirmed)) && !is_subscribed(Some(&denied)));
     assert_eq!(check_subscribed(Some(&confirmed)), Ok(()));
     fails(check_subscribed(Some(&denied)), BackendErrorKind::Permission, "no channel");
-    fails(check_tracking(Some(&error("ERR disabled"))), BackendErrorKind::Unsupported, "disabled");
+    fails(check_tracking(Some(&error("ERR disabled"))), BackendErrorKind::Server, "disabled");
 }

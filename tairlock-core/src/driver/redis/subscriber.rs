@@ -14,7 +14,7 @@ use redis::{Client, Connection, ConnectionLike, PubSub, RedisResult, Value};
 
 use super::convert::{
     address, connect_error, handshake_error, on_invalidated, on_message, pipeline, reply, resp2,
-    without_database,
+    server_error, without_database,
 };
 use crate::{
     BackendError, BackendErrorKind, dialect,
@@ -127,7 +127,13 @@ fn connect(
             Err(error.into())
         }
         (Some(Value::Int(id)), Some(_)) => {
-            let has_channel = dialect::is_subscribed(replies.next().map(reply).as_ref());
+            let has_channel = match replies.next() {
+                // The listener subscribes only once, so after a brief error it would never receive a hint.
+                Some(Value::ServerError(error)) if server_error(&error).may_pass() => {
+                    return Err(error.into());
+                }
+                other => dialect::is_subscribed(other.map(reply).as_ref()),
+            };
             Ok((connection, Subscribed { id: id.unsigned_abs(), has_channel }))
         }
         _ => Err((redis::ErrorKind::UnexpectedReturnType, "no name of a connection").into()),

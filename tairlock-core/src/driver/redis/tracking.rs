@@ -120,6 +120,12 @@ async fn connect(
     let commands = dialect::enable_tracking(subscribed.map(|of| of.id), channel.as_ref());
     let replies = connection.send(commands, deadline).await?;
     dialect::check_tracking(replies.first())?;
+    // The listener subscribes only once, so after a brief error it would never receive a hint.
+    if let Err(error) = dialect::check_subscribed(replies.get(1))
+        && error.may_pass()
+    {
+        return Err(error);
+    }
     if subscribed.map_or_else(|| dialect::is_subscribed(replies.get(1)), |of| of.has_channel) {
         on_invalidation(Invalidation::Subscribed);
     }

@@ -34,6 +34,8 @@ impl Outage {
         *self = match (&*self, error) {
             (Self::Ignored, _) => return,
             (_, None) => Self::None,
+            // The caller gets such an error if it lasts. A campaign would report it anew with each of its acquires.
+            (_, Some(error)) if error.has_unknown_cause() => return,
             (Self::None, Some(_)) => Self::Since(now),
             (Self::Since(since), Some(error)) if now.since(*since) >= GRACE => {
                 Self::Due(error.clone())
@@ -64,5 +66,14 @@ mod tests {
             outage.record(Some(&error), Timestamp::default() + GRACE);
             assert_eq!(outage.take_report().is_some(), is_reported, "{seconds} s");
         }
+    }
+
+    #[test]
+    fn unknown_reply_is_left_to_the_caller() {
+        let (mut outage, error) =
+            (Outage::of_wait(LONG_WAIT), BackendError::from_server("ERR", "new"));
+        outage.record(Some(&error), Timestamp::default());
+        outage.record(Some(&error), Timestamp::default() + GRACE);
+        assert_eq!(outage.take_report(), None);
     }
 }

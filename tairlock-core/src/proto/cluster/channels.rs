@@ -104,10 +104,11 @@ impl SlotChannels {
 
     /// Records that `request` failed. A refused subscription counts for all channels.
     pub fn on_failed(&mut self, request: &ChannelRequest, error: &BackendError, now: Timestamp) {
-        let refusals =
-            [BackendErrorKind::Unsupported, BackendErrorKind::Permission, BackendErrorKind::Server];
-        if request.subscribes && refusals.contains(&error.kind()) {
+        if request.subscribes && error.is_denied() {
             self.refused_until = now + REFUSED_PAUSE;
+        } else if request.subscribes && error.kind() == BackendErrorKind::Server {
+            // An unknown reply may be over soon.
+            self.refused_until = now + CONFIRMATION_TIMEOUT;
         }
         self.by_slot.retain(|_, known| {
             known.is_subscribed || known.node != request.node || known.channel != request.channel

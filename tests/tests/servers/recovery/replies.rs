@@ -16,9 +16,9 @@ use super::{connect, error_reply, exists, lock, proxied, server};
 
 for_each_driver!(
     stored_transfer_is_reported_as_stored,
-    unknown_error_gets_one_attempt_at_resolution,
+    write_stays_ambiguous_until_it_is_resolved,
     acquire_with_an_unknown_error_is_rolled_back,
-    release_is_repeated_once_after_an_unknown_error,
+    release_is_repeated_after_an_unknown_error,
     permit_of_a_script_that_fails_half_way_is_released,
     timeout_of_twemproxy_hides_no_write,
     waiters_behind_twemproxy_outlast_a_restart,
@@ -56,46 +56,53 @@ fn stored_transfer_is_reported_as_stored(driver: &dyn Driver) {
     assert_eq!(transfers(&*client), [3, 3]);
 }
 
-fn unknown_error_gets_one_attempt_at_resolution(driver: &dyn Driver) {
+fn write_stays_ambiguous_until_it_is_resolved(driver: &dyn Driver) {
     let (_server, proxy) = proxied();
     let client = connect(driver, proxy.url()).expect("a client");
     transfer(&*client, || ()).expect("new accounts");
-    for second in [UNKNOWN, "NOPERM no permissions"] {
+    let executed = || proxy.once("EVALSHA", Fault::Replace(error_reply(UNKNOWN)));
+    let resolved = transfer(&*client, || (0..4).for_each(|_| executed()));
+    resolved.expect("the fifth request finds the write");
+    for lasting in [UNKNOWN, "NOPERM no permissions"] {
         let outcome = transfer(&*client, || {
-            proxy.clear();
-            proxy.once("EVALSHA", Fault::Replace(error_reply(UNKNOWN)));
-            proxy.answer("EVALSHA", &error_reply(second));
+            executed();
+            proxy.answer("EVALSHA", &error_reply(lasting));
         });
-        assert!(matches!(outcome, Err(Error::MaybeCommitted { .. })), "{outcome:?}");
-        assert_eq!(proxy.count("EVALSHA"), 2);
+        let error = outcome.expect_err("a lasting error");
+        assert!(matches!(error, Error::MaybeCommitted { .. }), "{error}");
+        assert!(error.to_string().contains(UNKNOWN), "{error}");
         proxy.heal();
     }
+    assert_eq!(transfers(&*client), [4, 4]);
 }
 
 fn acquire_with_an_unknown_error_is_rolled_back(driver: &dyn Driver) {
     let (server, proxy) = proxied();
     let client = connect(driver, proxy.url()).expect("a client");
     proxy.always("SET k", Fault::Replace(error_reply(UNKNOWN)));
-    let error = client.acquire(&lock("k")).err().expect("an error");
+    let error = client.try_acquire(&lock("k")).err().expect("an error");
     assert!(error.backend_error().is_some_and(|it| it.is_ambiguous() && !it.is_transient()));
     wait_until("the rollback", || !exists(&server, "k"));
-    assert_eq!(proxy.count("SET k"), 1);
+    assert_eq!(proxy.count("SET k"), 1, "a call without a wait asks once");
+
+    proxy.heal();
+    (0..3).for_each(|_| proxy.once("SET other", Fault::Replace(error_reply(UNKNOWN))));
+    client.acquire(&lock("other")).expect("a call with a wait finds its own token");
 }
 
-fn release_is_repeated_once_after_an_unknown_error(driver: &dyn Driver) {
-    let (_server, proxy) = proxied();
+fn release_is_repeated_after_an_unknown_error(driver: &dyn Driver) {
+    let (server, proxy) = proxied();
     let client = connect(driver, proxy.url()).expect("a client");
     let [a, b, c] = ["a", "b", "c"].map(|key| client.acquire(&lock(key)).expect("a free lock"));
     proxy.once("EVALSHA", Fault::Answer(error_reply(UNKNOWN)));
     assert_eq!(a.release().expect("a release"), ReleaseOutcome::Released);
-    proxy.clear();
-    proxy.answer("EVALSHA", &error_reply(UNKNOWN));
-    let error = b.release().expect_err("a lasting error");
-    assert!(error.to_string().contains(UNKNOWN), "{error}");
-    assert_eq!(proxy.count("EVALSHA"), 2);
-    proxy.heal();
     proxy.once("EVALSHA", Fault::Replace(error_reply(UNKNOWN)));
-    assert_eq!(c.release().expect("a release"), ReleaseOutcome::Unknown);
+    assert_eq!(b.release().expect("a release"), ReleaseOutcome::Unknown);
+    proxy.answer("EVALSHA", &error_reply(UNKNOWN));
+    let error = c.release().expect_err("a lasting error");
+    assert!(error.to_string().contains(UNKNOWN), "{error}");
+    proxy.heal();
+    wait_until("the release in the background", || !exists(&server, "c"));
 }
 
 fn permit_of_a_script_that_fails_half_way_is_released(driver: &dyn Driver) {

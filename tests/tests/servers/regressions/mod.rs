@@ -2,6 +2,7 @@
 
 mod acquire_fails_with_listener_error;
 mod call_waits_for_each_release;
+mod candidates_quit_after_brief_error;
 mod cut_reply_taken_for_another_protocol;
 mod extension_returns_late;
 mod lasting_error_after_limit_of_clients;

@@ -82,7 +82,9 @@ pub(super) async fn run(profile: Profile, machines: Vec<Machine>, keys: Vec<Key>
             Blow::Crash => server(number, |it| it.crash(downtime)),
             Blow::PauseServer => server(number, |it| prolong(&mut it.paused_until)),
             Blow::Refuse => {
-                let code = random(|it| it.pick(&["LOADING", "BUSY", "READONLY", "OOM", "NOPERM"]));
+                let code = random(|it| {
+                    it.pick(&["LOADING", "BUSY", "READONLY", "OOM", "NOPERM", "UNHEARD"])
+                });
                 server(number, |it| it.refusing = (code, until));
             }
             Blow::FailOver => server(number, |it| it.fail_over(downtime)),
