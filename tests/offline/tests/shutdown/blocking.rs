@@ -3,7 +3,8 @@
 use std::{sync::mpsc, thread};
 
 use tairlock_sync::{
-    Client, Error, Lease, LeaseState, LossReason, distributed_lock, testing::TestStore,
+    Client, Error, Lease, LeaseState, LossReason, distributed_lock,
+    testing::{Fault, TestStore},
 };
 
 use crate::{assert_lost_by_close, assert_refused, secs};
@@ -68,4 +69,15 @@ fn leader_is_told_to_stop_and_keeps_its_key_until_it_does() {
         store.assert_held_by("e", "test");
     }));
     store.assert_all_released();
+}
+
+#[test]
+fn shutdown_uses_the_rest_of_its_grace_for_releases() {
+    let store = TestStore::new();
+    let guard = store.client().lock("k").ttl(secs(130)).acquire().unwrap();
+    store.inject(Fault::outage().times(10));
+    drop(guard);
+    assert!(store.run(|| store.client().shutdown(secs(20))));
+    assert!(store.elapsed() > secs(2), "`close` would have given up");
+    store.assert_released("k");
 }
