@@ -198,6 +198,7 @@ fn rejoined_member_votes_only_for_its_key() {
     let mut round = Round::new(&Op::RenewBatch(vec![renewal("j", None), renewal("k", None)]));
     let lost = batch([Response::HeldByOther, Response::KeyMissing]);
     round.replies([batch([Response::Renewed, Response::Renewed]), lost, silence()]);
+    round.reply(1, silence());
     round.reply(1, Ok(Response::Granted));
     let Some(Ok(Response::Batch(leases))) = round.output else { panic!("no batch") };
     assert!(matches!(leases[..], [Err(_), Ok(Response::Partial(..))]), "{leases:?}");
@@ -263,4 +264,58 @@ fn repeated_release_goes_only_to_the_members_that_are_named() {
         let Step::Done(output) = request.poll(at(0)) else { panic!("no other member") };
         assert_eq!(output, Ok(Response::Released.except_on(left)));
     }
+}
+
+/// Returns a renewal that needs the member 1, which has another token. Its lease ends at `end`.
+fn contested(end: Timestamp) -> Round {
+    let lease = Lease::new(
+        key(),
+        Token::from_bytes("a"),
+        None,
+        end,
+        Timestamp::NEVER,
+        Default::default(),
+        (),
+    );
+    let mut round = Round::new(&Op::RenewBatch(vec![renewal("k", Some(lease))]));
+    round.replies([batch([Response::Renewed]), batch([Response::HeldByOther]), silence()]);
+    round
+}
+
+#[test]
+fn renewal_takes_a_member_that_a_waiter_gives_up() {
+    let mut round = contested(Timestamp::NEVER);
+    round.reply(1, Ok(Response::Busy));
+    assert_eq!((round.is_acquiring(1), round.wakeup_at), (false, at(2)));
+    round.now = at(2);
+    round.poll();
+    round.reply(1, Ok(Response::Granted));
+    let renewed = Response::RenewedByMajority.except_on(MemberSet::of(1..2));
+    assert_eq!(each(round.output.unwrap()), Ok(renewed));
+}
+
+#[test]
+fn contest_for_a_member_ends_with_its_step_or_its_lease() {
+    let step = Quorum::member_timeout(TIMEOUT);
+    for (lease_end, end) in [(Timestamp::NEVER, at(0) + step), (at(9), at(9))] {
+        let (mut round, mut last_sent) = (contested(lease_end), at(0));
+        while round.output.is_none() {
+            last_sent = round.now;
+            assert!(last_sent < end && round.open[0].3 == step);
+            round.reply(1, Ok(Response::Busy));
+            round.now = round.now + REJOIN_PAUSE;
+            round.poll();
+        }
+        assert!(end.since(last_sent) <= REJOIN_PAUSE && each(round.output.unwrap()).is_err());
+    }
+}
+
+#[test]
+fn renewal_with_enough_votes_contests_no_member() {
+    let mut round = Round::new(&renew("a"));
+    round.replies(
+        [Response::Renewed, Response::KeyMissing, Response::Renewed].map(|it| batch([it])),
+    );
+    round.reply(1, Ok(Response::Busy));
+    assert!(each(round.output.unwrap()).is_ok());
 }

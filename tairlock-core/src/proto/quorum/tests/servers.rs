@@ -91,7 +91,8 @@ impl Servers {
                         continue;
                     }
                     let next = silent.iter().map(|(at, ..)| *at).min();
-                    self.now = until.min(next.expect("something is waited for"));
+                    self.now = next.map_or(until, |next| next.min(until));
+                    assert_ne!(self.now, Timestamp::NEVER, "something is waited for");
                     silent.retain(|(at, id, error)| {
                         let still = *at > self.now;
                         if !still {

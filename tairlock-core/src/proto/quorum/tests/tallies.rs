@@ -57,7 +57,7 @@ fn decided(reply: Result<Response, BackendError>) -> Option<Response> {
 }
 
 #[test]
-fn renewal_restores_only_a_lease_that_it_renews() {
+fn renewal_restores_only_a_lease_that_it_can_renew() {
     for members in Members::all() {
         let Members { own, empty, taken, .. } = members;
         let (expected, holders) = match members.loss() {
@@ -67,11 +67,13 @@ fn renewal_restores_only_a_lease_that_it_renews() {
                 } else {
                     Response::Renewed
                 };
+                let first_asked = if members.is_majority(own) { own + taken } else { own };
                 (
-                    Some(renewed.except_on(MemberSet::of(own + taken..own + taken + empty))),
+                    Some(renewed.except_on(MemberSet::of(first_asked..own + taken + empty))),
                     own + empty,
                 )
             }
+            None if members.is_majority(own + empty + taken) => (None, own + empty),
             loss => (loss, own),
         };
         let mut servers = members.start();
