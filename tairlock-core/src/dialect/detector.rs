@@ -103,6 +103,12 @@ impl ConnectionDetection<'_> {
         }
     }
 
+    /// Returns whether the next batch has commands that a server may not know, so that further ones may join them.
+    #[must_use]
+    pub const fn is_probing(&self) -> bool {
+        self.probes.is_some() && !self.pings && self.closed < MAX_PROBED
+    }
+
     /// Processes the replies. Returns the capabilities of the server once they are known; `None` means that another batch
     /// must be sent.
     ///

@@ -1,6 +1,6 @@
 //! The interpretation of replies to probes.
 
-use super::{Reply, Support};
+use super::{Command, Reply, Support};
 use crate::BackendErrorKind;
 
 /// Interprets an integer as support, and any other reply as [`unsupported_only`] does.
@@ -17,4 +17,15 @@ pub(super) fn unsupported_only(reply: &Reply) -> Support {
         Reply::Error(error) if error.kind() == BackendErrorKind::Unsupported => Support::No,
         _ => Support::Unknown,
     }
+}
+
+/// Returns the command that tells a server from a proxy, which has no ID for a connection.
+#[must_use]
+pub fn query_client_id() -> Command {
+    Command::new("CLIENT").arg("ID")
+}
+
+/// Returns whether `reply` is an error that may pass: a server in a switchover sends it, and so may a proxy.
+pub(super) const fn is_inconclusive(reply: &Reply) -> bool {
+    matches!(reply, Reply::Error(error) if !error.is_denied())
 }

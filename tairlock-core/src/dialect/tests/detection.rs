@@ -39,10 +39,26 @@ fn list_decides_where_probes_are_refused_unless_it_is_incomplete() {
 #[test]
 fn undecided_probe_rules_out_nothing() {
     let capabilities = finish(Detection::start(&key()), |_| error("LOADING wait"));
-    // Only the acquire needs proof of its best encoding.
-    let expected = OpKind::ALL.map(|kind| usize::from(kind == OpKind::Acquire));
+    // Only the acquire and the hints need proof of their best encoding.
+    let expected = OpKind::ALL.map(|kind| usize::from(kind == OpKind::Acquire || kind.has_hints()));
     assert_eq!(OpKind::ALL.map(|kind| capabilities.index(kind)), expected);
     assert!(OpKind::ALL.into_iter().all(|kind| !capabilities.is_unsupported(kind)));
+}
+
+#[test]
+fn passing_error_makes_a_proxy_only_until_a_clear_reply() {
+    let unknown = || error("ERR unknown command 'CLIENT'");
+    for passing in ["ERR purple teapot", "ERR DISABLE You can't write or read", "BUSY a script"] {
+        for (clear, is_proxy) in [(Reply::Int(7), false), (error(DENIED), false), (unknown(), true)]
+        {
+            let found = finish(Detection::start(&key()), |_| error(passing));
+            found.resolve_proxy_doubt(&error(passing));
+            assert!(found.is_proxy() && found.is_proxy_in_doubt(), "{passing}");
+            found.resolve_proxy_doubt(&clear);
+            assert_eq!((found.is_proxy(), found.is_proxy_in_doubt()), (is_proxy, false));
+        }
+    }
+    assert!(!finish(Detection::start(&key()), |_| unknown()).is_proxy_in_doubt());
 }
 
 #[test]

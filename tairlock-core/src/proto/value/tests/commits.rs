@@ -210,3 +210,23 @@ fn stalled_runtime_keeps_the_reply_to_its_write() {
         assert!(client.is_committed(&mut sent));
     }
 }
+
+#[test]
+fn patience_of_a_cancelled_update_delays_no_takeover() {
+    let mut client = Client::new(&mut server());
+    let request = request().timeout(ms(40_000)).unwrap();
+    let confirm = Some(crate::Confirm::replicas(1).into());
+    let mut cancelled = client.update(&request).confirmed(confirm);
+    client.append(&mut cancelled, "x", at(0));
+    let mut resting = client.commit.take().expect("a commit");
+    assert!(matches!(resting.poll(at(0)), Step::Send { .. }));
+    let options = UpdateOptions { timeout: LIMIT, scope: CommitScope::All, runtime: 1, grants: 0 };
+    let mut next =
+        Update::new(Arc::clone(&client.entry), &request, options, 1, at(0)).confirmed(confirm);
+    client.append(&mut next, "y", at(0));
+    assert_eq!(client.poll(&mut next, at(0)).err(), Some(at(35_600)), "its caller still waits");
+    let notified = watch(&mut next);
+    drop(cancelled);
+    assert!(notified.is_woken());
+    assert_eq!(client.poll(&mut next, at(0)).err(), Some(at(5_600)));
+}
