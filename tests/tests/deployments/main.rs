@@ -24,10 +24,13 @@ mod quorum;
 mod quorum_faults;
 mod quorum_releases;
 mod replaced_primary;
+mod replica_waits;
 mod resharding;
 mod round_trips;
 mod sentinel;
+mod server_identity;
 mod startup;
+mod switching_proxy;
 #[cfg(feature = "tls")]
 mod tls;
 mod troubles;

@@ -171,10 +171,15 @@ fn alternating_endpoint_moves_no_client_back(driver: &dyn Driver) {
     promote(driver, &it);
     it.proxy.retarget(it.servers.replica(0).addr());
     let client = it.client(driver, CONFIRM);
+    // The plain connection compares its server now, so that only probes ask later.
+    client.value(&value("v")).read().expect("a read");
+    it.proxy.clear();
     it.proxy.retarget(it.servers.primary().addr());
     // The new primary begins a period of its own, in which the probes reach the old one.
     crate::degrading::send(it.servers.replica(0), "DEL tairlock:replicas");
-    wait_until("a probe", || !refusal(&*client, "k").is_empty() && it.proxy.count("INFO") > 0);
+    wait_until("a probe", || {
+        !refusal(&*client, "k").is_empty() && it.proxy.count("INFO replication") > 0
+    });
     [it.servers.primary(), it.servers.replica(0)].into_iter().for_each(end_grace_period);
     credit(&*client);
     assert_one_connection_has_waited(&it);
