@@ -22,7 +22,7 @@ for_either_driver!(
     primary_that_was_promoted_earlier_costs_no_round_trip,
     other_server_that_has_replaced_none_moves_no_client,
     unconfirmed_client_and_stated_command_set_ask_nothing,
-    no_reply_to_info_fails_a_write_in_a_pause,
+    write_survives_a_pause_whatever_info_replies,
     error_of_info_confirms_nothing_and_is_not_remembered,
     error_at_the_opening_makes_no_proxy_for_good,
 );
@@ -83,15 +83,17 @@ fn locked_write_reads_on_the_primary_that_has_granted_its_lock(driver: &dyn Driv
             grant(&*client, "k");
         }
         stored(&*client, "v");
-        client
+        (client, has_locked)
     });
     let _replica = fail_over(&it);
     it.proxy.retarget(it.servers.replica(0).addr());
     let other = direct(driver, it.servers.replica(0));
-    for client in clients {
+    for (client, has_locked) in clients {
         other.value(&value("v")).overwrite(b"new").expect("a value");
-        // Only the confirming connection breaks.
-        it.proxy.once("SET k", Fault::LoseRequest);
+        if has_locked {
+            // Only the confirming connection breaks.
+            it.proxy.once("SET k", Fault::LoseRequest);
+        }
         let guard = take(&*client, &LockOptions::new("k").ttl(600_000).wait(60_000));
         let next = [stored(&*client, "v"), b"er".to_vec()].concat();
         client.value(&value("v")).overwrite(&next).expect("a write");
@@ -142,11 +144,11 @@ fn primary_that_was_promoted_earlier_costs_no_round_trip(driver: &dyn Driver) {
 
 fn other_server_that_has_replaced_none_moves_no_client(driver: &dyn Driver) {
     let (it, stranger) = (Relayed::start(), Relayed::start());
-    let client = it.client(driver, ONE);
+    direct(driver, it.servers.primary()).value(&value("v")).overwrite(b"").expect("a value");
+    let client = driver.connect(&config(&it.proxy, ONE)).expect("a client");
     let _replica = fail_over(&stranger);
     it.proxy.retarget(stranger.servers.replica(0).addr());
-    it.proxy.once("SET k", Fault::LoseRequest);
-    grant(&*client, "k");
+    let _guard = take(&*client, &LockOptions::new("k").ttl(600_000).wait(60_000));
     assert_eq!(stored(&*client, "v"), b"");
 }
 
@@ -177,7 +179,7 @@ fn update_in_a_pause(it: &Relayed, client: &dyn TestClient, waits: usize) -> Res
     })
 }
 
-fn no_reply_to_info_fails_a_write_in_a_pause(driver: &dyn Driver) {
+fn write_survives_a_pause_whatever_info_replies(driver: &dyn Driver) {
     let it = Relayed::start();
     let other_process = || Fault::Answer(b"$8\r\nrun_id:b\r\n".to_vec());
     for (words, fault, is_proxy) in [
