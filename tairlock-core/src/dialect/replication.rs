@@ -18,6 +18,14 @@ pub(super) struct ListedReplica {
     pub(super) lag: Option<u64>,
 }
 
+impl ListedReplica {
+    /// Returns whether it only fetches a copy, as `redis-cli --rdb` does. Nobody can promote it without a port. A tool that
+    /// acknowledges writes is no backup, because `WAIT` counts it in place of a replica.
+    pub(super) fn is_backup(&self) -> bool {
+        self.address.ends_with(":0") && self.is_loading
+    }
+}
+
 /// Returns the replicas in a reply to `INFO`.
 pub(super) fn listed_replicas(info: &str) -> impl Iterator<Item = ListedReplica> {
     info.lines().filter_map(|line| {
@@ -56,5 +64,51 @@ impl<'a> Node<'a> {
 
     pub(super) fn has_flag(&self, flag: &str) -> bool {
         self.flags.split(',').any(|it| it == flag)
+    }
+}
+
+/// Returns the number of replicas below which the shard of `primary` is degraded. A single copy always is.
+///
+/// It is for warnings only. After a failover, the dead primary belongs to no shard, and its own would
+/// look complete. So such a node counts as missing from every shard.
+pub(super) fn expected_replicas(nodes: &[Node<'_>], primary: &Node<'_>) -> u32 {
+    let has_shard = |node: &Node<'_>| {
+        node.has_slots || nodes.iter().any(|it| it.id == node.primary && it.has_slots)
+    };
+    let counts = |it: &&Node<'_>| it.primary == primary.id || it.has_flag("fail") && !has_shard(it);
+    u32::try_from(nodes.iter().filter(counts).count()).unwrap_or(u32::MAX).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backup_has_no_port_and_acknowledges_nothing() {
+        for (port, offset, is_backup) in [(0, 0, true), (0, 7, false), (6380, 0, false)] {
+            let info = format!("slave0:ip=h,port={port},state=online,offset={offset},lag=0");
+            assert_eq!(listed_replicas(&info).next().unwrap().is_backup(), is_backup, "{info}");
+        }
+    }
+
+    #[test]
+    fn shard_expects_its_own_replicas_and_dead_nodes_without_a_shard() {
+        for (others, expected) in [
+            (&[][..], 1),
+            (&["slave a", "slave b", "slave,fail b", "master -"], 1),
+            (&["slave a", "slave,fail a"], 2),
+            (&["slave a", "master,fail -"], 2),
+            (&["slave a", "slave,fail former"], 2),
+        ] {
+            let primaries = [
+                "a h:1 myself,master - 0 0 1 connected 0",
+                "b h:2 master,fail - 0 0 2 connected 1",
+            ];
+            let lines: Vec<_> =
+                others.iter().map(|it| format!("c h:3 {it} 0 0 1 connected")).collect();
+            let lines = primaries.into_iter().chain(lines.iter().map(String::as_str));
+            let nodes: Vec<_> = lines.filter_map(Node::parse).collect();
+            assert_eq!(expected_replicas(&nodes, &nodes[0]), expected, "{others:?}");
+        }
     }
 }

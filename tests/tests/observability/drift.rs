@@ -5,7 +5,7 @@ use std::time::Duration;
 use tairlock_sync::{Client, ClientBuilder, Confirm};
 use tairlock_tests::{
     HANG_TIMEOUT, Server,
-    deployment::{Replicated, Sentinels, await_acks},
+    deployment::{Cluster, Replicated, Sentinels, await_acks},
     real_time::wait_until,
 };
 
@@ -89,4 +89,33 @@ fn confirm_writes_without_confirm_is_logged_once() {
             expected
         );
     }
+}
+
+/// Every shard has one replica, as the smaller shards of a cluster whose largest has two.
+#[test]
+fn smaller_shard_is_degraded_only_after_a_death() {
+    let mut cluster = Cluster::start(Server::redis7).expect("a cluster");
+    let set_node_timeout = |nodes: &[Server], millis: &str| {
+        for node in nodes {
+            let setting = ["SET", "cluster-node-timeout", millis];
+            redis::cmd("CONFIG").arg(&setting).exec(&mut node.cli()).expect("CONFIG");
+        }
+    };
+    set_node_timeout(cluster.nodes(), "600000");
+    let owner = cluster.owner(b"uneven").expect("a primary");
+    let primary = cluster.nodes()[owner].addr().to_string();
+    let mut connection = cluster.nodes()[owner].cli();
+    redis::cmd("SET").arg("{uneven}:in-sync").arg("").exec(&mut connection).expect("SET");
+    await_acks(&mut connection, 1).expect("a replica");
+    let client = build(Client::builder().cluster(cluster.urls()).confirm(Confirm::degrading(2)));
+    let warnings = || {
+        drop(client.lock("uneven").wait(HANG_TIMEOUT).acquire().expect("a lock"));
+        let store = recorder::store();
+        let events = store.with_message("confirmation is degraded");
+        events.iter().filter(|it| it.fields["server"] == primary).count()
+    };
+    assert_eq!([warnings(), warnings()], [0, 0]);
+    set_node_timeout(&cluster.nodes()[..3], "3000");
+    cluster.nodes_mut()[owner + 3].kill();
+    assert_eq!(warnings(), 1);
 }
