@@ -344,6 +344,7 @@ fn unreliable(loses_replies: bool) -> (Client, Arc<SharedStore>, Arc<Unreliable>
         fence_retention: tairlock_core::FenceRetention::DEFAULT,
         command_set: CommandSet::Detect,
         clock: Clock::system(),
+        ..ClientOptions::default()
     };
     (Client::new(Arc::new(BlockingIo::default()), backend, options), store, commands)
 }

@@ -18,6 +18,8 @@ mod recorder;
 mod redirect;
 mod scrape;
 mod updates;
+mod user_pool;
+mod variables;
 mod writes;
 
 use tairlock_tests::{

@@ -50,6 +50,7 @@ mod turns;
 #[cfg(feature = "tokio")]
 mod updates;
 mod user_pool;
+mod user_pool_shortage;
 mod values;
 mod watch;
 

@@ -10,7 +10,9 @@ mod settings;
 mod tests;
 mod url;
 
-pub use environment::{Environment, is_on, parse_confirm, read_command_set, read_confirm};
+pub use environment::{
+    Environment, is_on, parse_confirm, read_command_set, read_confirm, warn_of_ignored_variables,
+};
 pub use padding::{padding_warnings, prefix_flag_warning};
 use redis::Client;
 pub use settings::{Naming, TargetSettings};
