@@ -97,6 +97,34 @@ async fn body_that_waits_returns_panics_or_loses_its_lock_gets_no_warning() {
     assert_eq!(warnings("innocent"), 1);
 }
 
+/// With tairlock's own spans filtered out, the rest of the body was logged outside of its request.
+#[tokio::test]
+async fn body_that_finishes_after_a_hang_up_keeps_its_callers_span() {
+    use tokio::sync::oneshot::{Receiver, Sender, channel};
+    use tracing::{Instrument as _, Level, Span};
+    use tracing_subscriber::{filter::Targets, layer::SubscriberExt as _};
+
+    #[distributed_lock(key = "span", using = client, on_cancel = finish)]
+    async fn finishing(
+        client: Client,
+        gate: Receiver<()>,
+        seen: Sender<Span>,
+    ) -> Result<(), Error> {
+        _ = gate.await;
+        _ = seen.send(Span::current());
+        Ok(())
+    }
+    let store = store();
+    let only_own = Targets::new().with_target(module_path!(), Level::INFO);
+    let _subscriber =
+        tracing::subscriber::set_default(tracing_subscriber::registry().with(only_own));
+    let ((open, gate), (seen, span)) = (channel(), channel());
+    cancel(finishing(store.client(), gate, seen).instrument(tracing::info_span!("request"))).await;
+    drop(open);
+    let span = span.await.expect("the body finishes");
+    assert_eq!(span.metadata().map(tracing::Metadata::name), Some("request"));
+}
+
 #[cfg(feature = "http")]
 #[tokio::test]
 async fn layer_warns_once_unless_on_cancel_is_set() {
