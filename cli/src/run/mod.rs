@@ -26,7 +26,7 @@ use signal_hook::{
     consts::{SIGINT, SIGPIPE},
     low_level::{emulate_default_handler, signal_name},
 };
-use tairlock::{Client, Error};
+use tairlock::{Client, Error, Lease};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
@@ -99,12 +99,16 @@ pub(crate) async fn run(
         signal = signals.interruption() => Record::interrupted(arguments, signal, began.elapsed()),
         client = connect(target, arguments.wait) => {
             let client = client?;
-            let record = run_locked(arguments, &client, began, &mut signals).await;
+            let mut held = None;
+            let record = run_locked(arguments, &client, began, &mut signals, &mut held).await;
             if arguments.once {
                 turn::await_record(arguments, &client, &mut signals).await;
             }
             // Waits for the release of a lock that was granted in the last moment.
             client.close().await;
+            if let Some(lease) = held {
+                turn::report_unreleased(arguments, &lease);
+            }
             record?
         }
     };
@@ -122,11 +126,13 @@ pub(crate) async fn run(
     Ok(ExitCode::from(record.exit_code))
 }
 
+/// Runs the command under its lock. Leaves the lease in `held` unless it was lost, even after an error.
 async fn run_locked(
     arguments: &RunArguments,
     client: &Client,
     began: Instant,
     signals: &mut Signals,
+    held: &mut Option<Lease>,
 ) -> anyhow::Result<Record> {
     let once = turn::once(arguments, client);
     let acquiring = async {
@@ -168,6 +174,7 @@ async fn run_locked(
     let (fence, held_ms) = (turn.guard().fence(), Some(millis(granted.elapsed())));
     let work = Work::after(&command, arguments, signals);
     turn.finish(work).await;
+    *held = (!matches!(command.end, Ok(End::Lost(_)))).then_some(lease);
     let record = match command.end? {
         End::Exited(outcome) => {
             report_exit(&outcome, signals);

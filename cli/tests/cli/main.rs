@@ -19,3 +19,4 @@ mod requests;
 mod run;
 mod secrets;
 mod terminal;
+mod unreleased;
