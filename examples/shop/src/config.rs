@@ -17,9 +17,13 @@ pub struct Args {
     /// The address to listen on; port 0 is any free port.
     #[arg(long, env = "SHOP_LISTEN", default_value = "127.0.0.1:8080")]
     pub listen: String,
-    /// The number of replicas that must know of a payment before the bank is called.
+    /// A fixed number of replicas that must know of a payment before the bank is called. Prefer the doctor's `TAIRLOCK_CONFIRM`,
+    /// with which payments go on after the loss of a server.
     #[arg(long, env = "SHOP_CONFIRM")]
     confirm: Option<u32>,
+    /// The TTL of every lock, in seconds. A failover must end within two thirds of it.
+    #[arg(long, env = "SHOP_TTL", default_value_t = 30)]
+    ttl: u64,
     /// How long work in progress may take after SIGTERM, in seconds.
     #[arg(long, env = "SHOP_GRACE", default_value_t = 20)]
     grace: u64,
@@ -43,8 +47,10 @@ impl Args {
     /// # Errors
     /// If the configuration is wrong.
     pub fn client(&self) -> Result<Client, tairlock::Error> {
-        let builder =
-            Client::builder().confirm(self.confirm.map_or(Confirm::none(), Confirm::replicas));
+        let builder = match self.confirm {
+            Some(replicas) => Client::builder().confirm(Confirm::replicas(replicas)),
+            None => Client::builder(),
+        };
         let builder = match &self.url {
             Some(url) => builder.url(url),
             None if env::var_os("TAIRLOCK_URL").is_some() => builder.env(),
@@ -69,6 +75,12 @@ impl Args {
 
     const fn payment(&self) -> Duration {
         Duration::from_millis(self.payment_ms)
+    }
+
+    /// The TTL of every lock.
+    #[must_use]
+    pub const fn ttl(&self) -> Duration {
+        Duration::from_secs(self.ttl)
     }
 
     /// How long work in progress may take after SIGTERM.

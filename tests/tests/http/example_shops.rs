@@ -13,6 +13,9 @@ pub(crate) const JSON: (&str, &str) = ("content-type", "application/json");
 
 pub(crate) const ONE_MUG: &str = r#"{"sku":"mug","quantity":1}"#;
 
+/// Lets the locks of a killed shop expire soon.
+const SHORT_TTL: (&str, &str) = ("SHOP_TTL", "5");
+
 /// A shop in a process of its own.
 pub(crate) struct ShopProcess {
     pub(crate) addr: SocketAddr,
@@ -25,14 +28,26 @@ impl Framework {
         let (url, payment) = (server.map(Server::url), payment_ms.to_string());
         let arguments =
             ["--listen", "127.0.0.1:0", "--payment-ms", &payment, "--report-every", "1"];
-        let mut variables = vec![("TAIRLOCK_TIMEOUT", "30s")];
+        let mut variables = vec![("TAIRLOCK_TIMEOUT", "30s"), SHORT_TTL];
         variables.extend(url.as_deref().map(|url| ("TAIRLOCK_URL", url)));
         self.start_program(&arguments, &variables)
     }
 
     /// Starts a shop that is configured by its environment alone.
     pub(crate) fn deploy(self, url: &str, statement: &Statement, payment_ms: u32) -> ShopProcess {
+        self.deploy_with(&[], url, statement, payment_ms)
+    }
+
+    /// As [`Self::deploy`], with flags that override the environment.
+    pub(crate) fn deploy_with(
+        self,
+        flags: &[&str],
+        url: &str,
+        statement: &Statement,
+        payment_ms: u32,
+    ) -> ShopProcess {
         let variables = [
+            SHORT_TTL,
             ("TAIRLOCK_URL", url),
             ("TAIRLOCK_TIMEOUT", "30s"),
             ("SHOP_LISTEN", "127.0.0.1:0"),
@@ -41,7 +56,7 @@ impl Framework {
             ("SHOP_PAYMENT_MS", &payment_ms.to_string()),
             ("SHOP_STATEMENT", statement.0.path().to_str().expect("text")),
         ];
-        self.start_program(&[], &variables)
+        self.start_program(flags, &variables)
     }
 
     fn start_program(self, arguments: &[&str], variables: &[(&str, &str)]) -> ShopProcess {
@@ -81,7 +96,7 @@ impl Statement {
 
 /// The shops' records on the server.
 #[derive(Clone)]
-pub(crate) struct Ledger(Client);
+pub(crate) struct Ledger(pub(crate) Client);
 
 impl Ledger {
     pub(crate) async fn connect(server: &Server) -> Self {

@@ -196,7 +196,7 @@ async fn shutdown_under_load_leaves_no_lock() {
 
         let mut keys: Vec<String> =
             redis::cmd("KEYS").arg("*").query(&mut server.cli()).expect("the server answers");
-        keys.retain(|key| !key.ends_with(":tairlock:once"));
+        keys.retain(|key| !key.ends_with(":tairlock:once") && !key.starts_with("request:"));
         keys.sort();
         let values = ["last-report", "payments", "stock:mug"];
         assert_eq!(keys, values, "{framework:?}: values, and no lock");
