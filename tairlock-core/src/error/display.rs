@@ -30,7 +30,8 @@ pub(super) struct TimedOutRemedy(pub(super) bool);
 impl fmt::Display for TimedOutRemedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.0 {
-            ", and its key never expires; if its holder is gone, remove it with `force_release`"
+            ", and its key never expires; the key may be your application's data, which `force_release` would delete: \
+             if so, give the lock another name; if it is a lock whose holder is gone, remove it with `force_release`"
         } else {
             "; pass a longer `wait` or try again later, unless the caller still has a guard of this lock and waits for itself"
         })

@@ -51,7 +51,7 @@ fn error_text_names_the_values_and_the_remedy() {
     let exhausted = |key| Error::Exhausted { key, attempts: 3, elapsed: Duration::ZERO };
     for (error, part) in [
         (timed_out(false), "within 3s; pass a longer `wait`"),
-        (timed_out(true), "remove it with `force_release`"),
+        (timed_out(true), "data, which `force_release` would delete"),
         (lost(LossReason::MaxHold), "; finish sooner, or raise `max_hold`"),
         (conflict(Some(7), Some(9)), "value `k` has version 9 instead of 7;"),
         (conflict(None, Some(9)), "value `k` exists already, with version 9;"),

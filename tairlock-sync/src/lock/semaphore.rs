@@ -69,13 +69,25 @@ impl Semaphore {
 
     /// Acquires a permit if one is free now. `Ok(None)` means that others hold or wait for all of them.
     ///
+    /// **Check the `Option`.** Unlike in tokio, a full semaphore is no error, so `?` alone lets every caller go on. To get an
+    /// error instead, acquire without a wait:
+    ///
+    /// ```
+    /// # fn main() -> Result<(), tairlock_sync::Error> {
+    /// # let client = tairlock_sync::Client::in_memory();
+    /// let uploads = client.semaphore("uploads", 1).wait(std::time::Duration::ZERO);
+    /// let _permit = uploads.acquire()?;
+    /// assert!(uploads.acquire().is_err_and(|error| error.is_busy()));
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// As [`Semaphore::acquire`], but never [`Error::Busy`], [`Error::TimedOut`] or [`Error::WouldDeadlock`].
     pub fn try_acquire(&self) -> Result<Option<LockGuard>, Error> {
         report(self.try_acquire_many(1))
     }
 
-    /// Acquires `count` permits together if so many are free now.
+    /// Acquires `count` permits together if so many are free now. `Ok(None)` means that the caller got none.
     ///
     /// # Errors
     /// As [`Semaphore::try_acquire`]. [`Error::Config`] if `count` is zero, or more than the semaphore has.

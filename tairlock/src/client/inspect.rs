@@ -138,6 +138,8 @@ impl Client {
     /// a semaphore, it releases all holders. [`force_release_holder`](Client::force_release_holder) releases only the one
     /// that was seen.
     ///
+    /// **It deletes any string at `key`, even your application's data.** Check the key with [`inspect`](Client::inspect) first.
+    ///
     /// Use it to recover from a holder that hangs. The server reports the change to that holder, whose lease is then lost
     /// ([`LossReason::KeyMissing`](crate::LossReason::KeyMissing)). If the server does not track keys, the holder learns it
     /// at its next renewal. Until then there may be two holders, and only a fence that the store checks keeps the first

@@ -74,6 +74,18 @@ impl Semaphore {
 
     /// Acquires a permit if one is free now. `Ok(None)` means that others hold or wait for all of them.
     ///
+    /// **Check the `Option`.** Unlike in tokio, a full semaphore is no error, so `?` alone lets every caller go on. To get an
+    /// error instead, acquire without a wait:
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
+    /// # let client = tairlock::Client::in_memory();
+    /// let uploads = client.semaphore("uploads", 1).wait(std::time::Duration::ZERO);
+    /// let _permit = uploads.acquire().await?;
+    /// assert!(uploads.acquire().await.is_err_and(|error| error.is_busy()));
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// As [`Semaphore::acquire`], but never [`Error::Busy`], [`Error::TimedOut`] or [`Error::WouldDeadlock`].
     ///
@@ -83,7 +95,7 @@ impl Semaphore {
         report(self.try_acquire_many(1).await)
     }
 
-    /// Acquires `count` permits together if so many are free now.
+    /// Acquires `count` permits together if so many are free now. `Ok(None)` means that the caller got none.
     ///
     /// # Errors
     /// As [`Semaphore::try_acquire`]. [`Error::Config`] if `count` is zero, or more than the semaphore has.
