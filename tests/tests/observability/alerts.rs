@@ -34,10 +34,11 @@ const INCIDENTS: [(&str, &[&str], bool); 10] = [
 ];
 
 // The alerts whose incidents need real servers, and happen in other tests.
-pub(crate) const DEGRADED: &str = "ConfirmationDegraded";
+const DEGRADED: &str = "ConfirmationDegraded";
 pub(crate) const UNCOUNTED: &str = "ReplicaUncounted";
 pub(crate) const UNHEALTHY: &str = "Unhealthy";
 pub(crate) const LISTING_FAILS: &str = "ListingFails";
+const OVERDUE: &str = "PaymentOverdue";
 
 /// The value of each series.
 pub(crate) type Scrape = BTreeMap<String, String>;
@@ -197,7 +198,7 @@ async fn each_rule_fires_at_the_first_incident_and_ends_after_it() {
     recorder::listen();
     let (mut cases, mut fired) = (
         Vec::new(),
-        BTreeSet::from(["LockNotReleased", DEGRADED, UNCOUNTED, UNHEALTHY, LISTING_FAILS]),
+        BTreeSet::from(["LockNotReleased", OVERDUE, DEGRADED, UNCOUNTED, UNHEALTHY, LISTING_FAILS]),
     );
     for (incident, alerts, fires_unseen) in INCIDENTS {
         let store = TestStore::new();
@@ -252,4 +253,58 @@ async fn no_rule_fires_in_a_rolling_restart() {
     scrapes.extend([old.scrape(), Scrape::new(), new.scrape()]);
     let scrapes: Vec<_> = scrapes.iter().map(|scrape| (scrape, 2)).collect();
     evaluate(&[case("a rolling restart", &scrapes, &[(EVER, 30, &[])])]);
+}
+
+/// Returns a scrape for each minute of a counter that grows in the minutes for which `grows` holds.
+fn counter(series: &str, grows: impl Fn(usize) -> bool) -> Vec<Scrape> {
+    let count = |minute| (0..=minute).filter(|it| grows(*it)).count().to_string();
+    (0..60).map(|minute| Scrape::from([(series.into(), count(minute))])).collect()
+}
+
+fn each_minute(scrapes: &[Scrape]) -> Vec<(&Scrape, usize)> {
+    scrapes.iter().map(|scrape| (scrape, 1)).collect()
+}
+
+#[test]
+fn restart_of_the_servers_is_quiet_and_a_dead_replica_alerts() {
+    let [restart, death] = [6..11, 6..30]
+        .map(|away| counter("tairlock_degraded_confirmations_total", |it| away.contains(&it)));
+    let checks = [(EVER, 15, &[][..]), (NOW, 16, &[DEGRADED]), (NOW, 36, &[])];
+    evaluate(&[
+        case("a restart", &each_minute(&restart), &[(EVER, 59, &[])]),
+        case("a dead replica", &each_minute(&death), &checks),
+    ]);
+}
+
+#[test]
+fn only_the_unknown_outcome_of_the_recipes_payment_is_quiet() {
+    let rows = [
+        ("shop", "pay", "unknown", &[][..]),
+        ("shop", "pay", "overtaken", &["OutcomeUnknown"]),
+        ("shop", "pay", "blocked", &["OutcomeUnknown"]),
+        ("shop", "refund", "unknown", &["OutcomeUnknown"]),
+        ("without the recipe", "pay", "unknown", &["OutcomeUnknown"]),
+    ];
+    evaluate(&rows.map(|(job, name, outcome, alerts)| {
+        let series =
+            format!("tairlock_runs_total{{job='{job}',name='{name}',outcome='{outcome}'}}");
+        let mut scrapes = counter(&series, |minute| minute == 6);
+        for scrape in &mut scrapes {
+            scrape.insert("payments_overdue_total{job='shop'}".into(), "0".into());
+        }
+        // The instance ends while its count is still in the window.
+        scrapes[8..].fill(Scrape::new());
+        case(&series, &each_minute(&scrapes), &[(EVER, 30, alerts)])
+    }));
+}
+
+#[test]
+fn overdue_payment_pages_from_sweep_to_sweep_until_it_is_closed() {
+    let seen = counter("payments_overdue_total", |minute| [6, 12, 18].contains(&minute));
+    let mut unseen = seen.clone();
+    unseen[..6].fill(Scrape::new());
+    let pages = "ALERTS{alertstate='firing',severity='critical'}";
+    let mut checks = vec![(EVER, 5, &[][..]), (NOW, 35, &[])];
+    checks.extend((6..=24).map(|minute| (pages, minute, &[OVERDUE][..])));
+    evaluate(&[seen, unseen].map(|it| case(OVERDUE, &each_minute(&it), &checks)));
 }

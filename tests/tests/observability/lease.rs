@@ -327,5 +327,4 @@ fn refusal_degradation_and_recovery_are_each_logged_once() {
     servers.await_sync().expect("in sync");
     drop(take(&*client, &lock.clone().wait(30_000)));
     assert_eq!(logged("message", "confirm writes again"), 1);
-    crate::alerts::assert_alerts(&scraped, "tairlock_degraded", crate::alerts::DEGRADED);
 }
