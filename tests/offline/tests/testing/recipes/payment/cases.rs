@@ -1,5 +1,11 @@
 // The cases that each recipe must pass.
 
+/// Returns the terms of a top-up of the user's own wallet.
+fn terms(user: &str, id: &str, cents: u64, card: &str) -> Terms {
+    let [user, id, wallet, card] = [user, id, user, card].map(String::from);
+    Terms { user, id, wallet, cents, card }
+}
+
 #[tokio::test(start_paused = true)]
 async fn concurrent_retries_pay_once_and_stay_quiet() {
     let world = World::new(&[]);
@@ -73,7 +79,7 @@ async fn replayed_error_after_a_charge_is_credited() {
 async fn replayed_error_without_a_charge_needs_a_person() {
     let world = World::new(&[Trouble::ServerError { has_charged: false }]);
     assert_eq!(world.top_up().await, None);
-    world.survivor.close(USER, ID, Outcome::Declined).await.expect_err("it is too young");
+    world.survivor.close_manually(USER, ID, Outcome::Declined).await.expect_err("it is too young");
     world.assert_needs_a_person().await;
 }
 
@@ -83,7 +89,7 @@ async fn expired_key_is_not_sent_again() {
     assert_eq!(world.top_up().await, None);
     world.sweep_after(KEY_LIFE).await;
     world.assert_paid_once().await;
-    assert_eq!(world.survivor.close(USER, ID, Outcome::Declined).await.unwrap(), CHARGED);
+    assert_eq!(world.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap(), CHARGED);
 }
 
 #[tokio::test(start_paused = true)]
@@ -101,8 +107,8 @@ async fn charge_that_no_search_finds_is_credited_by_a_person() {
     assert_eq!(world.top_up().await, None);
     world.sweep_after(KEY_LIFE).await;
     assert_eq!(take_alerts(), 1);
-    world.survivor.close(USER, ID, Outcome::Declined).await.expect_err("a decline needs the search");
-    world.survivor.close(USER, ID, CHARGED).await.unwrap();
+    world.survivor.close_manually(USER, ID, Outcome::Declined).await.expect_err("a decline needs the search");
+    world.survivor.close_manually(USER, ID, CHARGED).await.unwrap();
     world.assert_paid_once().await;
 }
 
@@ -114,11 +120,11 @@ async fn person_credits_a_partial_charge_and_never_more_than_was_asked() {
     assert_eq!(world.top_up().await, None);
     pass(KEY_LIFE).await;
     for cents in [0, 501] {
-        let error = world.survivor.close(USER, ID, Outcome::Charged { cents }).await.unwrap_err();
+        let error = world.survivor.close_manually(USER, ID, Outcome::Charged { cents }).await.unwrap_err();
         assert_eq!(error.to_string(), "the request was for 500 cents");
     }
     let partial = Outcome::Charged { cents: 300 };
-    assert_eq!(world.survivor.close(USER, ID, partial).await.unwrap(), partial);
+    assert_eq!(world.survivor.close_manually(USER, ID, partial).await.unwrap(), partial);
     assert_eq!(world.accounts().await, (vec![300], 300));
 }
 
@@ -229,7 +235,7 @@ async fn statement_counts_although_the_search_shows_less() {
     assert_eq!(world.top_up().await, Some(Outcome::Charged { cents: 300 }));
     assert!(take_errors().contains("a charge differs from its request"));
     pass(KEY_LIFE).await;
-    assert_eq!(world.survivor.close(USER, ID, CHARGED).await.unwrap(), CHARGED);
+    assert_eq!(world.survivor.close_manually(USER, ID, CHARGED).await.unwrap(), CHARGED);
     assert_eq!(world.balance(USER).await, 500);
 }
 
@@ -347,7 +353,7 @@ async fn unreadable_request_alerts_and_an_outage_does_not() {
     let world = World::new(&[Trouble::LostReply]);
     assert_eq!(world.top_up().await, None);
     world.store.inject(Fault::outage());
-    world.victim.finish(USER, ID).await.unwrap_err();
+    world.victim.pay_or_alert(USER, ID).await.unwrap_err();
     assert_eq!(take_alerts(), 0);
 
     world.store.heal();
@@ -362,9 +368,9 @@ async fn close_waits_for_a_late_booking_and_believes_the_provider() {
     let world = World::new(&[Trouble::BooksAfter(MAX_AGE * 2)]);
     assert_eq!(world.top_up().await, None);
     pass(MAX_AGE * 2 - PERIOD).await;
-    world.survivor.close(USER, ID, Outcome::Declined).await.expect_err("it is too young");
+    world.survivor.close_manually(USER, ID, Outcome::Declined).await.expect_err("it is too young");
     pass(PERIOD).await;
-    assert_eq!(world.survivor.close(USER, ID, Outcome::Declined).await.unwrap(), CHARGED);
+    assert_eq!(world.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap(), CHARGED);
     world.assert_paid_once().await;
 }
 
@@ -374,7 +380,7 @@ async fn credited_payment_cannot_be_declined_after_keep() {
     assert_eq!(world.top_up().await, None);
     for (time, stated) in [(KEY_LIFE, CHARGED), (KEEP + PERIOD, Outcome::Declined)] {
         pass(time).await;
-        assert_eq!(world.survivor.close(USER, ID, stated).await.unwrap(), CHARGED);
+        assert_eq!(world.survivor.close_manually(USER, ID, stated).await.unwrap(), CHARGED);
         world.assert_paid_once().await;
     }
 }
@@ -385,14 +391,14 @@ async fn webhook_or_close_replaces_a_decline_with_a_charge() {
         let world = World::new(&[Trouble::BooksAfter(KEY_LIFE * 2)]);
         assert_eq!(world.top_up().await, None);
         pass(KEY_LIFE).await;
-        assert_eq!(world.survivor.close(USER, ID, Outcome::Declined).await.unwrap(), Outcome::Declined);
+        assert_eq!(world.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap(), Outcome::Declined);
         pass(KEY_LIFE).await;
         let (user, id) = world.books().metadata.clone();
         for _ in 0..2 {
             let outcome = if has_webhook {
                 world.survivor.fulfil(&user, &id, CHARGED).await
             } else {
-                world.survivor.close(USER, ID, Outcome::Declined).await
+                world.survivor.close_manually(USER, ID, Outcome::Declined).await
             };
             assert_eq!(outcome.unwrap(), CHARGED);
             world.assert_paid_once().await;
@@ -410,9 +416,9 @@ async fn charge_of_an_instance_that_wakes_after_a_decline_is_credited() {
         world.store.heal();
         let Some(call) = at_the_bank else { continue };
         SystemTime::skip(MAX_AGE * 2);
-        assert_eq!(world.survivor.close(USER, ID, Outcome::Declined).await.unwrap(), Outcome::Declined);
+        assert_eq!(world.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap(), Outcome::Declined);
         assert_ne!(call.await.ok(), Some(Outcome::Declined));
-        assert_eq!(world.survivor.close(USER, ID, Outcome::Declined).await.unwrap(), CHARGED);
+        assert_eq!(world.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap(), CHARGED);
         world.assert_paid_once().await;
         break;
     }
@@ -438,4 +444,26 @@ async fn alert_has_the_reference_that_the_provider_knows() {
     world.sweep_after(ALERT_AGE).await;
     let reference = world.survivor.load(USER, ID).await.unwrap().reference;
     assert!(take_errors().contains(&reference));
+}
+
+#[tokio::test(start_paused = true)]
+async fn webhook_of_a_final_failure_declines_without_a_person() {
+    let world = World::new(&[Trouble::ServerError { has_charged: false }]);
+    assert_eq!(world.top_up().await, None);
+    world.victim.fulfil(USER, ID, Outcome::Declined).await.unwrap();
+    world.sweep_after(ALERT_AGE).await;
+    assert!(!world.is_listed().await);
+    assert_eq!((world.top_up().await, take_alerts()), (Some(Outcome::Declined), 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn counter_of_the_alert_rules_is_zero_until_a_payment_is_overdue() {
+    let overdue = super::overdue::Overdue::default();
+    let _recorder = metrics::set_default_local_recorder(&overdue);
+    let world = World::new(&[Trouble::ServerError { has_charged: false }]);
+    assert_eq!((world.top_up().await, overdue.count()), (None, Some(0)));
+    for (time, count) in [(PERIOD, 0), (ALERT_AGE, 1), (PERIOD, 2)] {
+        world.sweep_after(time).await;
+        assert_eq!(overdue.count(), Some(count));
+    }
 }

@@ -145,7 +145,7 @@ impl World {
             self.sweep_after(time).await;
             assert_eq!(take_alerts(), 1);
         }
-        self.survivor.close(USER, ID, Outcome::Declined).await.unwrap();
+        self.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap();
         self.sweep_after(PERIOD).await;
         assert_eq!((self.top_up().await, take_alerts()), (Some(Outcome::Declined), 0));
         assert_eq!(self.accounts().await, (vec![], 0));
@@ -165,10 +165,4 @@ impl World {
         }
         is_pending
     }
-}
-
-/// Returns the terms of a top-up of the user's own wallet.
-fn terms(user: &str, id: &str, cents: u64, card: &str) -> Terms {
-    let [user, id, wallet, card] = [user, id, user, card].map(String::from);
-    Terms { user, id, wallet, cents, card }
 }

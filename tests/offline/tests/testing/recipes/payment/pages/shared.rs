@@ -1,28 +1,19 @@
-// What both recipes share, word for word from `docs/tutorial/payment.md`.
+// What all recipes share, word for word from `docs/tutorial/payment.md`.
 
 /// No charge is sent after this age. Keep it far below `keep` and the life of the provider's keys.
 const MAX_AGE: Duration = Duration::from_secs(6 * 3600);
 /// A payment that is still pending at this age needs a person.
 const ALERT_AGE: Duration = Duration::from_secs(30 * 60);
 const BANK_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a call keeps trying, which must outlast a failover.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// A failover must end within two thirds of this. It suits the sentinels of chapter 8.
+const TTL: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]
 struct Wallets {
     client: Client,
     bank: Bank,
-}
-
-/// Add your own fields here, so that `store` compares them. A later one needs `#[serde(default)]`.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)] // An older instance must not charge without it.
-struct Terms {
-    user: String,
-    id: String,
-    /// The wallet to credit, which need not be the user's own.
-    wallet: String,
-    cents: u64,
-    /// The provider's token, and never a card number.
-    card: String,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -38,13 +29,6 @@ impl Request {
     fn age(&self) -> Duration {
         self.placed.elapsed().unwrap_or_default()
     }
-}
-
-/// In this order, a charge replaces a decline or a smaller charge.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-enum Outcome {
-    Declined,
-    Charged { cents: u64 },
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -64,10 +48,15 @@ impl Wallets {
         let reference = String::from_utf8(reference.finish())?;
         let request = Request { reference, terms, placed: SystemTime::now(), outcome: None };
         self.store(user, id, &request).await?;
-        self.finish(user, id).await
+        self.pay_or_alert(user, id).await
     }
 
-    #[optimistic_retry(key = "request:{user}:{id}", using = self.client, default = new.clone())]
+    #[optimistic_retry(
+        key = "request:{user}:{id}",
+        using = self.client,
+        timeout = PATIENCE,
+        default = new.clone()
+    )]
     async fn store(
         &self,
         #[value] stored: &mut Request,
@@ -80,7 +69,7 @@ impl Wallets {
     }
 
     /// Unlike a plain read, an update inside a confirmed run waits until the replicas have it.
-    #[optimistic_retry(key = "request:{user}:{id}", using = self.client)]
+    #[optimistic_retry(key = "request:{user}:{id}", using = self.client, timeout = PATIENCE)]
     async fn load(&self, #[value] stored: &mut Request, user: &str, id: &str) -> Result<Request> {
         Ok(stored.clone())
     }
@@ -91,49 +80,18 @@ impl Wallets {
         timeout(BANK_TIMEOUT, self.bank.charge(request)).await?
     }
 
-    async fn find(&self, request: &Request) -> Result<Option<u64>> {
+    async fn find_charge(&self, request: &Request) -> Result<Option<u64>> {
         timeout(BANK_TIMEOUT, self.bank.find_charge(&request.reference)).await?
     }
 
     /// Believes only "charged", because a charge that is not found may still appear.
-    async fn ask(&self, request: &Request) -> Result<Outcome> {
-        let found = self.find(request).await?;
+    async fn look_up(&self, request: &Request) -> Result<Outcome> {
+        let found = self.find_charge(request).await?;
         Ok(Outcome::Charged { cents: found.context("the provider shows no charge yet")? })
     }
 
-    async fn fulfil(&self, user: &str, id: &str, outcome: Outcome) -> Result<Outcome> {
-        if let Outcome::Charged { cents } = outcome {
-            let request = self.load(user, id).await?;
-            if cents != request.terms.cents {
-                tracing::error!(user, id, cents, "a charge differs from its request");
-            }
-            self.credit(&request.terms.wallet, &request.reference, cents).await?;
-        }
-        self.conclude(user, id, outcome).await
-    }
-
-    /// Three braces make the wallet a hash tag, which both keys need on a cluster.
-    #[optimistic_retry(
-        keys = ["{{{wallet}}}:wallet", "{{{wallet}}}:credited:{reference}"],
-        using = self.client
-    )]
-    async fn credit(
-        &self,
-        #[value(default = 0)] balance: &mut u64,
-        #[value(default = 0)] credited: &mut u64,
-        wallet: &str,
-        reference: &str,
-        cents: u64,
-    ) -> Result<()> {
-        if cents > *credited {
-            *balance = balance.checked_add(cents - *credited).context("the wallet is full")?;
-            *credited = cents;
-        }
-        Ok(())
-    }
-
-    #[optimistic_retry(key = "request:{user}:{id}", using = self.client)]
-    async fn conclude(
+    #[optimistic_retry(key = "request:{user}:{id}", using = self.client, timeout = PATIENCE)]
+    async fn store_outcome(
         &self,
         #[value] request: &mut Request,
         user: &str,
@@ -147,15 +105,22 @@ impl Wallets {
 }
 
 impl Wallets {
-    async fn finish(&self, user: &str, id: &str) -> Result<Outcome> {
+    async fn pay_or_alert(&self, user: &str, id: &str) -> Result<Outcome> {
+        let overdue = metrics::counter!("payments_overdue_total"); // This exports it, even at zero.
         let run = self.pay(user.to_owned(), id.to_owned()).await;
         match self.load(user, id).await {
             // Unlike the record, the request also knows of later webhooks.
             Ok(Request { outcome: Some(latest), .. }) => return run.and(Ok(latest)),
             Ok(request) if request.age() < ALERT_AGE => {}
-            Ok(request) => tracing::error!(user, id, request.reference, "a payment is overdue"),
+            Ok(request) => {
+                tracing::error!(user, id, request.reference, "a payment is overdue");
+                overdue.increment(1);
+            }
             Err(error) if error.downcast_ref().is_some_and(tairlock::Error::is_transient) => {}
-            Err(error) => tracing::error!(user, id, %error, "a payment is overdue"),
+            Err(error) => {
+                tracing::error!(user, id, %error, "a payment is overdue");
+                overdue.increment(1);
+            }
         }
         run?;
         bail!("the latest outcome cannot be read")
@@ -164,6 +129,7 @@ impl Wallets {
     #[distributed_lock(
         key = "sweep:topups",
         using = self.client,
+        ttl = TTL,
         on_busy = skip,
         min_hold = "5m",
         on_cancel = drop
@@ -181,7 +147,7 @@ impl Wallets {
                     tracing::error!(%key, "this is not the key of a payment");
                     continue;
                 };
-                if let Err(error) = self.finish(user, id).await {
+                if let Err(error) = self.pay_or_alert(user, id).await {
                     tracing::warn!(user, id, "left for the next sweep: {error:#}");
                 }
             }
@@ -191,19 +157,19 @@ impl Wallets {
 }
 
 impl Wallets {
-    async fn close(&self, user: &str, id: &str, stated: Outcome) -> Result<Outcome> {
+    async fn close_manually(&self, user: &str, id: &str, stated: Outcome) -> Result<Outcome> {
         let request = self.load(user, id).await?;
         ensure!(request.age() > 2 * MAX_AGE, "a charge may still be booked");
         if let Outcome::Charged { cents } = stated {
             let asked = request.terms.cents;
             ensure!((1..=asked).contains(&cents), "the request was for {asked} cents");
         }
-        let outcome = match self.find(&request).await {
+        let outcome = match self.find_charge(&request).await {
             Ok(Some(cents)) => stated.max(Outcome::Charged { cents }),
             Err(error) if stated == Outcome::Declined => bail!("a decline needs a search: {error}"),
             _ => stated,
         };
         self.fulfil(user, id, outcome).await?;
-        self.finish(user, id).await
+        self.pay_or_alert(user, id).await
     }
 }

@@ -5,6 +5,8 @@ impl Wallets {
         key = "topup:{user}:{id}",
         using = self.client,
         keep = "7d",
+        ttl = TTL,
+        wait = PATIENCE,
         rerun_unknown = true,
         on_cancel = finish_on_clone,
         attempt = attempt
@@ -17,11 +19,11 @@ impl Wallets {
         let outcome = if request.age() < MAX_AGE {
             attempt.mark_unknown(); // From here on, an error leaves the payment to the sweep.
             match self.charge(&request).await {
-                Err(error) if attempt.is_rerun() => self.ask(&request).await.context(error)?,
+                Err(error) if attempt.is_rerun() => self.look_up(&request).await.context(error)?,
                 answer => answer?,
             }
         } else {
-            self.ask(&request).await?
+            self.look_up(&request).await?
         };
         self.fulfil(&user, &id, outcome).await
     }

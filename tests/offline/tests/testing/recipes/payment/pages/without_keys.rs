@@ -5,6 +5,8 @@ impl Wallets {
         key = "topup:{user}:{id}",
         using = self.client,
         keep = "7d",
+        ttl = TTL,
+        wait = PATIENCE,
         rerun_unknown = true,
         on_cancel = finish_on_clone,
         attempt = attempt
@@ -18,7 +20,7 @@ impl Wallets {
             attempt.mark_unknown(); // From here on, no other run charges.
             self.charge(&request).await?
         } else {
-            self.ask(&request).await?
+            self.look_up(&request).await?
         };
         self.fulfil(&user, &id, outcome).await
     }

@@ -1,0 +1,79 @@
+// The cases of an order that reserves items.
+
+/// Returns the terms of an order of two mugs.
+fn terms(user: &str, id: &str, cents: u64, card: &str) -> Terms {
+    let [user, id, wallet, card, sku] = [user, id, user, card, "mug"].map(String::from);
+    Terms { user, id, wallet, sku, quantity: 2, cents, card }
+}
+
+async fn fill(world: &World, left: u32) {
+    world.survivor.client.versioned("{mug}:stock").overwrite(&left).await.unwrap();
+}
+
+/// Returns the number of mugs left, and that of the charges.
+async fn left_and_charges(world: &World) -> (u32, usize) {
+    let stock = world.survivor.client.versioned("{mug}:stock").read().await.unwrap();
+    (stock.unwrap().value, world.books().amounts().len())
+}
+
+#[tokio::test(start_paused = true)]
+async fn kill_or_hang_up_at_any_moment_leaves_no_item_reserved() {
+    for (is_killed, declines) in [(true, false), (true, true), (false, false), (false, true)] {
+        let mut has_hit_the_gap = false;
+        for hops in 0.. {
+            let world = World::new(&[]);
+            fill(&world, 5).await;
+            world.books().declines = declines;
+            let Some(call) = world.begin(hops).await else { break };
+            if is_killed {
+                world.kill(call).await;
+            } else {
+                drop(call);
+            }
+            has_hit_the_gap |= left_and_charges(&world).await == (3, 0);
+            world.sweep_after(PERIOD).await;
+            let swept = left_and_charges(&world).await;
+            assert!(matches!(swept, (5, 0) | (3, 1)), "{hops}: {swept:?}");
+            let end = if declines { (Outcome::Declined, (5, 0)) } else { (CHARGED, (3, 1)) };
+            assert_eq!((world.top_up().await.unwrap(), left_and_charges(&world).await), end);
+            assert_eq!(take_alerts(), 0);
+        }
+        assert!(has_hit_the_gap);
+    }
+}
+
+/// This is the control.
+#[tokio::test(start_paused = true)]
+async fn reservation_before_the_run_is_found_by_nobody() {
+    let world = World::new(&[]);
+    fill(&world, 5).await;
+    world.victim.reserve(&terms(USER, ID, 500, "visa"), "early").await.unwrap();
+    world.sweep_after(ALERT_AGE).await;
+    assert_eq!((left_and_charges(&world).await, take_alerts()), ((3, 0), 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn refusal_holds_for_a_late_run_after_a_delivery() {
+    let world = World::new(&[]);
+    assert_eq!(world.top_up().await, Some(Outcome::SoldOut));
+    fill(&world, 2).await;
+    let request = world.victim.load(USER, ID).await.unwrap();
+    let late = world.victim.reserve(&request.terms, &request.reference).await.unwrap();
+    assert_eq!((late, left_and_charges(&world).await), (Some(Outcome::SoldOut), (2, 0)));
+    assert_eq!(world.survivor.top_up(terms(USER, "next", 500, "visa")).await.unwrap(), CHARGED);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pending_order_alerts_until_a_person_returns_its_items() {
+    let world = World::new(&[Trouble::BooksAfter(KEY_LIFE)]);
+    fill(&world, 5).await;
+    assert_eq!(world.top_up().await, None);
+    world.sweep_after(MAX_AGE * 2).await;
+    assert_eq!((left_and_charges(&world).await.0, take_alerts()), (3, 1));
+    for _ in 0..2 {
+        world.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap();
+    }
+    world.survivor.fulfil(USER, ID, CHARGED).await.unwrap();
+    assert!(take_errors().contains("a charge differs from its order"));
+    assert_eq!(left_and_charges(&world).await.0, 5);
+}

@@ -1,0 +1,124 @@
+// The order of `docs/tutorial/payment.md`, with the changes that the page describes.
+
+/// Add your own fields here, so that `store` compares them. A later one needs `#[serde(default)]`.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)] // An older instance must not charge without it.
+struct Terms {
+    user: String,
+    id: String,
+    /// The wallet to credit, which need not be the user's own.
+    wallet: String,
+    sku: String,
+    quantity: u32,
+    cents: u64,
+    /// The provider's token, and never a card number.
+    card: String,
+}
+
+/// Keep `Charged` last, because `store_outcome` stores the greater outcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum Outcome {
+    SoldOut,
+    Declined,
+    Charged { cents: u64 },
+}
+
+impl Wallets {
+    #[run_once(
+        key = "topup:{user}:{id}",
+        using = self.client,
+        keep = "7d",
+        ttl = TTL,
+        wait = PATIENCE,
+        rerun_unknown = true,
+        on_cancel = finish_on_clone,
+        attempt = attempt
+    )]
+    async fn pay(&self, user: String, id: String) -> Result<Outcome> {
+        let request = self.load(&user, &id).await?;
+        if let Some(outcome) = request.outcome {
+            return Ok(outcome);
+        }
+        let outcome = if request.age() < MAX_AGE {
+            attempt.mark_unknown(); // From here on, an error leaves the payment to the sweep.
+            if let Some(refusal) = self.reserve(&request.terms, &request.reference).await? {
+                return self.store_outcome(&user, &id, refusal).await;
+            }
+            match self.charge(&request).await {
+                Err(error) if attempt.is_rerun() => self.look_up(&request).await.context(error)?,
+                answer => answer?,
+            }
+        } else {
+            self.look_up(&request).await?
+        };
+        self.fulfil(&user, &id, outcome).await
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+enum Reservation {
+    Held,
+    Sold,
+    Refused(Outcome),
+}
+
+impl Wallets {
+    /// Takes the items once. Returns the outcome of an order that must not be charged.
+    #[optimistic_retry(
+        keys = ["{{{terms.sku}}}:stock", "{{{terms.sku}}}:reservation:{reference}"],
+        using = self.client,
+        timeout = PATIENCE
+    )]
+    async fn reserve(
+        &self,
+        #[value(default = 0)] left: &mut u32,
+        #[value] reservation: &mut Option<Reservation>,
+        terms: &Terms,
+        reference: &str,
+    ) -> Result<Option<Outcome>> {
+        if reservation.is_none() && *left >= terms.quantity {
+            *left -= terms.quantity;
+            *reservation = Some(Reservation::Held);
+        }
+        Ok(match *reservation.get_or_insert(Reservation::Refused(Outcome::SoldOut)) {
+            Reservation::Refused(outcome) => Some(outcome),
+            Reservation::Held | Reservation::Sold => None,
+        })
+    }
+}
+
+impl Wallets {
+    async fn fulfil(&self, user: &str, id: &str, outcome: Outcome) -> Result<Outcome> {
+        let request = self.load(user, id).await?;
+        let is_sold = self.sell_or_return(&request.terms, &request.reference, outcome).await?;
+        if let Outcome::Charged { cents } = outcome
+            && (!is_sold || cents != request.terms.cents)
+        {
+            tracing::error!(user, id, cents, is_sold, "a charge differs from its order");
+        }
+        self.store_outcome(user, id, outcome).await
+    }
+
+    #[optimistic_retry(
+        keys = ["{{{terms.sku}}}:stock", "{{{terms.sku}}}:reservation:{reference}"],
+        using = self.client,
+        timeout = PATIENCE
+    )]
+    async fn sell_or_return(
+        &self,
+        #[value(default = 0)] left: &mut u32,
+        #[value] reservation: &mut Option<Reservation>,
+        terms: &Terms,
+        reference: &str,
+        outcome: Outcome,
+    ) -> Result<bool> {
+        let declined = Reservation::Refused(Outcome::Declined);
+        let reservation = reservation.get_or_insert(declined);
+        match (*reservation, outcome) {
+            (Reservation::Held, Outcome::Charged { .. }) => *reservation = Reservation::Sold,
+            (Reservation::Held, _) => (*left, *reservation) = (*left + terms.quantity, declined),
+            _ => {}
+        }
+        Ok(*reservation == Reservation::Sold)
+    }
+}
