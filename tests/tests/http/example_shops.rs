@@ -137,6 +137,8 @@ impl Ledger {
         let stock = self.0.versioned::<Value>("stock:mug").read().await;
         let stock = stock.expect("the server answers").expect("a stock").value;
         let sold = stock["sold"].as_object().into_iter().flatten();
+        // An order that lost the race for the last mug has bought none.
+        let sold = sold.filter(|(_, sale)| sale["quantity"] != 0 || sale["declined"] != true);
         let sold = sold.map(|(order, sale)| {
             assert_eq!(sale["paid"], true, "order {order}");
             (order.parse().expect("a number"), sale["quantity"].as_u64().expect("a number"))
