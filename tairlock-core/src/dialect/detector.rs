@@ -86,11 +86,6 @@ impl Detector {
         let pings = closed > 0 || probes.is_none();
         ConnectionDetection { detector: self, closed, probes, pings, refusal: None }
     }
-
-    /// Sets the number of closed connections, unless another connection did. All that broke at the same time count as one.
-    fn count_closed(&self, before: u8, after: u8) {
-        _ = self.closed.compare_exchange(before, after, Ordering::Relaxed, Ordering::Relaxed);
-    }
 }
 
 impl ConnectionDetection<'_> {
@@ -126,16 +121,17 @@ impl ConnectionDetection<'_> {
                 if let [Reply::Error(error)] = replies {
                     self.refusal = refusal_in(error);
                 }
+                if self.refusal.is_none() {
+                    // On a slow server, both round trips may exceed the connect timeout. Every later opening would then too.
+                    self.forget_single_loss();
+                }
                 Ok(None)
             }
             Some((detection, _)) => {
                 let capabilities = detection.finish(replies)?;
                 let has_tair_strings = capabilities.index(OpKind::Value) == 0;
                 self.detector.has_tair_strings.store(has_tair_strings, Ordering::Relaxed);
-                if self.closed % 2 == 1 {
-                    // Something else ended the connection before this one.
-                    self.detector.count_closed(self.closed, self.closed - 1);
-                }
+                self.forget_single_loss();
                 Ok(Some(capabilities))
             }
         }
@@ -157,8 +153,15 @@ impl ConnectionDetection<'_> {
         if self.pings || self.refusal.is_some() || self.closed == MAX_LISTED {
             return false;
         }
-        self.detector.count_closed(self.closed, self.closed + 1);
+        // All connections that broke at the same time count as one.
+        self.detector.closed.fetch_max(self.closed + 1, Ordering::Relaxed);
         true
+    }
+
+    /// Assumes that something else than a probe has ended the connection before this one, until this one ends too.
+    fn forget_single_loss(&self) {
+        let (closed, order) = (self.closed, Ordering::Relaxed);
+        _ = self.detector.closed.compare_exchange(closed, closed - closed % 2, order, order);
     }
 }
 
@@ -211,6 +214,17 @@ mod tests {
         assert!(before.on_closed(), "the server was restarted");
         assert_eq!(detect(&detector, &[]).0, 1);
         assert_eq!(detector.start(key()).next_batch(), before.next_batch());
+    }
+
+    /// No connection to a slow server opened any more, because each began with a further round trip.
+    #[test]
+    fn opening_that_runs_out_of_time_is_followed_by_a_short_one() {
+        let detector = Detector::new(DetectionOptions::default());
+        let start = || detector.start(Some(Key::new("unused").unwrap()));
+        let probes = start().next_batch();
+        assert!(start().on_closed());
+        assert!(start().on_replies(&[Reply::Status("PONG".into())]).unwrap().is_none());
+        assert_eq!(start().next_batch(), probes);
     }
 
     #[test]
