@@ -1,15 +1,55 @@
 //! The third law: a seed does no worse than with an earlier revision.
 
-use crate::judge::{Finding, Verdict};
+use tairlock::CommandSet;
 
-/// Describes the step back from `before` to `now`, if there is one.
-pub fn step_back(before: &Finding, now: &Finding) -> Option<String> {
-    let ((was_served, offered), (served, _)) = (before.served_later, now.served_later);
-    if before.verdict == Verdict::Clean && now.verdict != Verdict::Clean {
-        Some(format!("it was clean: {}", now.evidence))
-    } else if was_served > offered / 10 && served < was_served / 10 {
-        Some(format!("{served} of {offered} late calls are served, instead of {was_served}"))
-    } else {
-        None
+use crate::{
+    judge::{Finding, Verdict},
+    scenario::Scenario,
+    servers::Front,
+};
+
+/// A difference between the findings of two revisions for one seed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Change {
+    /// It has become clean, or an overloaded server serves calls again.
+    Better,
+    StepBack,
+    /// The same two with a small server or slow replies. There the timing of a single reply decides whether a call fails, so
+    /// any change of the code moves some seeds each way. Only their balance is judged.
+    BetterAtALimit,
+    WorseAtALimit,
+    /// A step back that the changelog of 0.1.7 announces, for safety: a stated command set waits as behind a proxy.
+    StatedCommandSet,
+    /// The other one: a connection discards a confirmation after its proxy has switched servers.
+    SwitchedProxy,
+}
+
+impl Change {
+    pub fn between(scenario: &Scenario, before: &Finding, now: &Finding) -> Option<Self> {
+        let is_at_a_limit = scenario.has_small_server() || scenario.has_slow_replies();
+        let has_switched = scenario.front == Front::HiddenProxy && scenario.has_failover();
+        Some(if is_worse(before, now) {
+            if is_at_a_limit { Self::BetterAtALimit } else { Self::Better }
+        } else if !is_worse(now, before) {
+            return None;
+        } else if scenario.setup.command_set != CommandSet::Detect {
+            Self::StatedCommandSet
+        } else if has_switched && now.evidence.contains("led the connection to another server") {
+            Self::SwitchedProxy
+        } else if is_at_a_limit && !has_collapsed(now, before) {
+            Self::WorseAtALimit
+        } else {
+            Self::StepBack
+        })
     }
+}
+
+fn is_worse(this: &Finding, other: &Finding) -> bool {
+    other.verdict == Verdict::Clean && this.verdict != Verdict::Clean || has_collapsed(this, other)
+}
+
+/// Returns whether `this` ends with next to nothing where `other` serves calls.
+const fn has_collapsed(this: &Finding, other: &Finding) -> bool {
+    let (served, offered) = other.served_later;
+    served > offered / 10 && this.served_later.0 < served / 10
 }

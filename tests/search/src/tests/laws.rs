@@ -8,7 +8,7 @@ use crate::{
     ms,
     run::Run,
     scenario::{ONSET, Scenario},
-    step_back::step_back,
+    step_back::Change,
     trouble::{Cause, Fate, Kind, Trouble},
     work::Work,
 };
@@ -52,6 +52,6 @@ fn failover_is_unsafe_only_without_confirm() {
 fn call_that_fails_in_a_clean_seed_is_a_step_back() {
     let [brief, long] = [400, 10_000].map(|millis| judge(&troubled(0, Kind::Stall, millis)));
     assert_eq!([brief.verdict, long.verdict], [Verdict::Clean, Verdict::Recovered]);
-    assert!(step_back(&brief, &long).is_some());
-    assert!(step_back(&long, &brief).is_none());
+    assert_eq!(Change::between(&Scenario::calm(0), &brief, &long), Some(Change::StepBack));
+    assert_eq!(Change::between(&Scenario::calm(0), &long, &brief), Some(Change::Better));
 }
