@@ -53,30 +53,67 @@ mod attribute_optimistic_retry_expansions {}
 #[doc = include_str!("../tairlock-macros/src/docs/run_once.md")]
 mod attribute_run_once {}
 
+#[cfg(doctest)]
+#[doc = include_str!("guide/databases.md")]
+mod guide_databases {}
+
+#[cfg(doctest)]
+#[doc = include_str!("guide/deployments.md")]
+mod guide_deployments {}
+
+#[cfg(doctest)]
 #[doc = include_str!("guide/elections.md")]
 mod guide_elections {}
 
+#[cfg(doctest)]
 #[doc = include_str!("guide/fences.md")]
 mod guide_fences {}
 
+#[cfg(doctest)]
 #[doc = include_str!("guide/handlers.md")]
 mod guide_handlers {}
 
+#[cfg(doctest)]
 #[doc = include_str!("guide/hosted-servers.md")]
 mod guide_hosted_servers {}
 
+#[cfg(doctest)]
+#[doc = include_str!("guide/idempotency.md")]
+mod guide_idempotency {}
+
+#[cfg(doctest)]
 #[doc = include_str!("guide/locks.md")]
 mod guide_locks {}
 
+#[cfg(doctest)]
+#[doc = include_str!("guide/migration.md")]
+mod guide_migration {}
+
+#[cfg(doctest)]
+#[doc = include_str!("guide/once.md")]
+mod guide_once {}
+
+#[cfg(doctest)]
+#[doc = include_str!("guide/operations.md")]
+mod guide_operations {}
+
+#[cfg(doctest)]
 #[doc = include_str!("guide/semaphores.md")]
 mod guide_semaphores {}
 
+#[cfg(doctest)]
 #[doc = include_str!("guide/setup.md")]
 mod guide_setup {}
 
+#[cfg(doctest)]
+#[doc = include_str!("guide/tair.md")]
+mod guide_tair {}
+
+#[cfg(doctest)]
 #[doc = include_str!("guide/testing.md")]
 mod guide_testing {}
 
+#[cfg(doctest)]
 #[doc = include_str!("guide/updates.md")]
 mod guide_updates {}
 

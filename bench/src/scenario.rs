@@ -179,7 +179,7 @@ fn several_holders() -> Vec<Scenario> {
 /// The base is a bare lock and its release, which are two round trips.
 fn runs_once() -> Vec<Scenario> {
     let payments = |from: &str, callers| {
-        let title = format!("Confirmed payments from {from}, at a round trip of 1 ms");
+        let title = format!("Confirmed runs from {from}, at a round trip of 1 ms");
         Scenario {
             server: Kind::Replicated,
             round_trip: Duration::from_millis(1),
