@@ -90,10 +90,6 @@ mod guide_locks {}
 mod guide_migration {}
 
 #[cfg(doctest)]
-#[doc = include_str!("guide/once.md")]
-mod guide_once {}
-
-#[cfg(doctest)]
 #[doc = include_str!("guide/operations.md")]
 mod guide_operations {}
 
