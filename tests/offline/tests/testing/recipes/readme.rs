@@ -39,7 +39,8 @@ async fn timeout_of_the_mail_server_sends_once() {
 #[test]
 fn report_is_that_of_the_readme() {
     let report = |text: &'static str| -> Vec<&str> {
-        let from_attribute = text.lines().skip_while(|line| !line.starts_with("#[run_once(key = \"report:"));
+        let from_attribute =
+            text.lines().skip_while(|line| !line.starts_with("#[run_once(key = \"report:"));
         from_attribute.take_while(|line| *line != "}").collect()
     };
     let readme = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../README.md"));
