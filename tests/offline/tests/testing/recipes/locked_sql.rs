@@ -12,7 +12,7 @@ use super::{
     pass,
 };
 
-#[distributed_lock(key = "account:{id}", wait = "10s", on_cancel = finish)]
+#[distributed_lock(key = "lock:account:{id}", wait = "10s", on_cancel = finish)]
 async fn deposit(db: Database, id: u64, payment: u64, cents: u64) -> Result<()> {
     let mut transaction = db.begin().await?;
     // SELECT balance FROM account WHERE id = $1 FOR UPDATE
@@ -24,7 +24,7 @@ async fn deposit(db: Database, id: u64, payment: u64, cents: u64) -> Result<()> 
     transaction.commit().await
 }
 
-#[distributed_lock(key = "account:{id}", reentrant = true)]
+#[distributed_lock(key = "lock:account:{id}", reentrant = true)]
 async fn deposit_in(transaction: &mut Transaction, id: u64, cents: u64) -> Result<()> {
     let balance = transaction.balance(id).await?;
     transaction.set_balance(id, balance + cents).await
@@ -37,7 +37,7 @@ async fn deposit_and_commit_later(db: &Database, id: u64, cents: u64) -> Result<
 }
 
 /// This relies on the distributed lock alone.
-#[distributed_lock(key = "account:{id}", on_cancel = drop)]
+#[distributed_lock(key = "lock:account:{id}", on_cancel = drop)]
 async fn plain_deposit(db: &Database, id: u64, cents: u64) -> Result<()> {
     deposit_and_commit_later(db, id, cents).await
 }
@@ -70,7 +70,7 @@ async fn lease_that_ends_during_the_commit_loses_and_doubles_no_deposit() -> Res
     let _default = set_default(store.client());
     let late = [1, 2].map(|id| tokio::spawn(deposit(db.clone(), id, id, 5)));
     pass(COMMIT / 4).await;
-    for (call, key) in late.into_iter().zip(["account:1", "account:2"]) {
+    for (call, key) in late.into_iter().zip(["lock:account:1", "lock:account:2"]) {
         store.lose(key, LossReason::KeyMissing);
         assert!(call.await?.unwrap_err().downcast::<Error>()?.is_lost());
     }
