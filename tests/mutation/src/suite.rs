@@ -72,7 +72,7 @@ static SUITES: &[Suite] = &[
     all(Level::Memory, "shutdown"),
     all(Level::Memory, "value_updates"),
     Suite {
-        prefixes: &["scenarios::", "seeded::", "locks::waiting::clients_in_a_loop"],
+        prefixes: &["scenarios::", "seeded::", "troubles::", "locks::waiting::clients_in_a_loop"],
         folders: &["driver/"],
         ..all(Level::Memory, "real_clients")
     },

@@ -168,11 +168,13 @@ impl Scenario {
         self.latency.rare > self.timeout().mul_f64(0.6)
     }
 
-    /// Returns whether the spare capacity is less than eight calls for each client, in the time that the slowest reply
-    /// leaves of its timeout.
+    /// Returns whether the server is small, as the manual defines it. In the time that its slowest reply leaves of the timeout,
+    /// its spare capacity is less than eight calls for each client, or a quorum cannot execute one batch of releases.
     pub fn has_small_server(&self) -> bool {
-        let calls = (self.timeout() - self.latency.rare).as_secs_f64() * f64::from(self.rate);
+        let left = self.timeout() - self.latency.rare;
+        let calls = left.as_secs_f64() * f64::from(self.rate);
         self.capacity.is_some_and(|it| (it - 1.0) * calls < 8.0 * self.clients as f64)
+            || self.members > 1 && self.cost() * 200 > left
     }
 
     pub fn has_failover(&self) -> bool {

@@ -1,6 +1,6 @@
 //! The table of mild troubles on virtual time, where a busy machine decides nothing.
 //!
-//! Scripts, sockets and the early `WAIT` are not simulated. `tests/tests/deployments/troubles.rs` checks their commands.
+//! These are the rows of quorums and executors. `tests/search` plays the others, with the real connections.
 
 #[path = "../../../compat/troubles/asynchronous.rs"]
 mod asynchronous;
@@ -14,28 +14,19 @@ use tairlock_offline::world::{Machine, Setup, now, server, simulate, sleep, slee
 use tokio::sync::oneshot;
 
 const MANUAL: &str = include_str!("../../../../docs/reference/reliability.md");
-const CONFIRMED: [Confirm; 2] = [Confirm::replicas(1), Confirm::degrading_after(1, ms(60_000))];
 const ANY: [Confirm; 2] = [Confirm::none(), Confirm::replicas(1)];
 
 async fn begin(trouble: Trouble, machines: &[Machine]) {
     let time = trouble.time();
     match trouble {
-        Trouble::SlowReplies | Trouble::SlowMember => server(0, |it| it.reply_delay = time),
+        Trouble::SlowMember => server(0, |it| it.reply_delay = time),
         Trouble::BlockedExecutor => {
             while now() < END {
                 machines.iter().for_each(|it| it.condition().stalled_until = now() + time);
                 sleep(time + ms(1)).await;
             }
         }
-        Trouble::DistantReplica | Trouble::LaggingReplica => {
-            server(0, |it| it.replica_distance = Some(time))
-        }
-        Trouble::PausedReplica | Trouble::LongPausedReplica => {
-            server(0, |it| it.replica_paused_until = now() + time)
-        }
-        Trouble::ClosedConnections | Trouble::RestartedReplica | Trouble::FlushedScripts => {
-            unreachable!("{trouble:?} needs a real server")
-        }
+        _ => unreachable!("`tests/search` plays {trouble:?}"),
     }
 }
 
@@ -80,26 +71,13 @@ fn assert_clean(trouble: Trouble, settings: &[Confirm]) {
 }
 
 #[test]
-fn slow_replies_fail_no_call() {
-    assert_clean(Trouble::SlowReplies, &ANY);
+fn slow_member_fails_no_call() {
     assert_clean(Trouble::SlowMember, &[Confirm::none()]);
 }
 
 #[test]
 fn blocked_executor_fails_no_call() {
     assert_clean(Trouble::BlockedExecutor, &ANY);
-}
-
-#[test]
-fn distant_replica_fails_no_call() {
-    assert_clean(Trouble::DistantReplica, &CONFIRMED);
-    assert_clean(Trouble::LaggingReplica, &CONFIRMED);
-}
-
-#[test]
-fn paused_replica_fails_no_call_that_can_wait() {
-    assert_clean(Trouble::PausedReplica, &CONFIRMED);
-    assert_clean(Trouble::LongPausedReplica, &CONFIRMED);
 }
 
 /// Grants that were about to be rolled back kept each other waiting.
