@@ -8,7 +8,8 @@
 -- Each call of a script creates all its functions again, and a cell for each outer variable that they use. So there are few
 -- functions, and what needs none of these returns ahead of this file.
 
--- The number of waiters that one script removes or serves at most. The next script goes on.
+-- The most waiters that `hand_over` serves, and the most dead ones in a row that `first_waiter` removes. The next script goes on.
+-- The loops nest, so a script that serves many readers can remove far more dead ones between them.
 local MAX_STEPS = 1000
 
 -- Removes a token that is in the queue. A server that refuses writes ends the script here, before any message. A full one
