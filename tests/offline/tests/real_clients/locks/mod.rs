@@ -3,6 +3,7 @@
 //! Plain locks get half of `TAIRLOCK_SEEDS`, quorums a quarter, and each other kind an eighth. `TAIRLOCK_SEED=s` plays one seed.
 
 mod checker;
+mod crowds;
 mod nemesis;
 mod planted;
 mod profile;

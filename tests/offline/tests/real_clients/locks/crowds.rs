@@ -1,0 +1,99 @@
+//! The scripts that a crowd of waiters sends for each grant, and the grants that it gets.
+
+use std::{
+    cell::{Cell, RefCell},
+    rc::Rc,
+    time::Duration,
+};
+
+use tairlock::{Lock, WaitMode};
+use tairlock_offline::world::{Faults, Machine, observe, set_faults, simulate, sleep, spawn};
+
+use crate::ms;
+
+const HOUR: Duration = ms(3_600_000);
+
+#[derive(Debug)]
+struct Cost {
+    grants: usize,
+    scripts_per_grant: usize,
+}
+
+fn machines(count: usize, mode: WaitMode) -> Vec<Machine> {
+    let latency = Duration::from_micros(100);
+    set_faults(Faults { shortest: latency, latency, ..Faults::default() });
+    (0..count).map(|it| Machine::with(&it.to_string(), |client| client.wait_mode(mode))).collect()
+}
+
+/// Takes each of `locks` in a loop, and counts for five seconds once the queue has formed. `section` gets the number of a grant.
+async fn cost(locks: Vec<Lock>, section: fn(usize) -> Duration) -> Cost {
+    let (callers, turns) = (locks.len(), Rc::new(RefCell::new(Vec::new())));
+    for (caller, lock) in locks.into_iter().enumerate() {
+        let (lock, turns) = (lock.ttl(HOUR).wait(HOUR), Rc::clone(&turns));
+        drop(spawn(async move {
+            loop {
+                let guard = lock.acquire().await.expect("the lock");
+                let number = turns.borrow().len();
+                turns.borrow_mut().push(caller);
+                sleep(section(number)).await;
+                assert!(guard.release().await.expect("a release").was_held());
+            }
+        }));
+    }
+    sleep(ms(1_000)).await;
+    let (earlier, scripts) = (turns.borrow().len(), Rc::new(Cell::new(0_usize)));
+    let counted = Rc::clone(&scripts);
+    observe(move |_| counted.set(counted.get() + 1));
+    sleep(ms(5_000)).await;
+    let turns = turns.borrow()[earlier..].to_vec();
+    assert_eq!(turns[callers..], turns[..turns.len() - callers], "each round has the same order");
+    Cost { grants: turns.len(), scripts_per_grant: scripts.get().div_ceil(turns.len()) }
+}
+
+fn pollers(clients: usize, section: fn(usize) -> Duration) -> Cost {
+    simulate(0, async move {
+        let machines = machines(clients, WaitMode::Poll);
+        cost(machines.iter().map(|it| it.client.lock("k")).collect(), section).await
+    })
+}
+
+#[test]
+fn pollers_far_back_ask_less_often() {
+    for (clients, scripts) in [(10, 38), (32, 50), (100, 66)] {
+        let cost = pollers(clients, |_| ms(20));
+        assert!(cost.scripts_per_grant <= scripts && cost.grants >= 220, "{clients}: {cost:?}");
+    }
+}
+
+/// The lengths vary, because equal sections would fall in step with the pauses.
+#[test]
+fn pollers_keep_up_with_short_sections() {
+    let cost = pollers(10, |grant| Duration::from_micros(grant as u64 * 773 % 4_000));
+    assert!(cost.grants >= 1_580, "{cost:?}");
+}
+
+/// Pauses that have grown during a long section delay the short ones after it. Pollers that ignore their place get 350 grants.
+#[test]
+fn pollers_keep_up_with_uneven_sections() {
+    let cost = pollers(32, |grant| ms(if grant % 10 == 0 { 100 } else { 1 }));
+    assert!(cost.grants >= 315, "{cost:?}");
+}
+
+#[test]
+fn end_of_a_lease_wakes_few_of_200_waiters_for_permits() {
+    for (clients, scripts) in [(10, 16), (20, 22), (100, 25)] {
+        let cost = simulate(0, async move {
+            let machines = machines(clients, WaitMode::Push);
+            let permit = |task: usize| {
+                machines[task % clients].client.semaphore("k", 50).permits(1).min_hold(ms(1_000))
+            };
+            // Permits that are taken together would end together, and wake the waiters only once.
+            for task in 0..50 {
+                drop(permit(task).acquire().await.expect("a free permit"));
+                sleep(Duration::from_micros(19_700)).await;
+            }
+            cost((0..200).map(permit).collect(), |_| ms(5)).await
+        });
+        assert!(cost.scripts_per_grant <= scripts && cost.grants >= 249, "{clients}: {cost:?}");
+    }
+}
