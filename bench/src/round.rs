@@ -13,7 +13,7 @@ use tokio::{runtime::Handle, task};
 
 use crate::{
     scenario::Scenario,
-    section::{Mode, Section, work},
+    section::{Mode, RATE, Section, work},
     servers::Usage,
     subjects::{Client, Subject},
 };
@@ -72,6 +72,9 @@ impl<'a> Callers<'a> {
     /// Runs a round. Fails if two sections of a lock overlap, or if a counter misses an update.
     pub(crate) async fn run(&self, time: Duration) -> Result<Round> {
         let key = self.key(0);
+        if (self.scenario.mode)(0) == Mode::Paced {
+            self.spread_permits(&key).await?;
+        }
         let counted = self.clients[0].count(&key).await?;
         let (before, began) = (Usage::now(self.urls)?, Instant::now());
         // The bare commands cannot wait for a lock.
@@ -97,6 +100,15 @@ impl<'a> Callers<'a> {
             gaps: if takes_turns { gaps(&calls)? } else { Vec::new() },
             per_call: after.per(before, calls.len() as f64),
         })
+    }
+
+    /// Takes all permits at even intervals, so that they end one by one, as in a service that has run for a while.
+    async fn spread_permits(&self, key: &str) -> Result<()> {
+        let mut section = Section::new(Mode::Paced, Duration::from_secs(1) / RATE);
+        for _ in 0..RATE {
+            self.clients[0].call(key, &mut section).await?;
+        }
+        Ok(())
     }
 
     fn spawn(&self, caller: usize, until: Instant) -> task::JoinHandle<Result<Vec<Call>>> {

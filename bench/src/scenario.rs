@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 
 use crate::{
     placement::Placement,
-    section::Mode,
+    section::{Mode, RATE},
     servers::{Kind, Servers},
     subjects::Subject::{self, *},
 };
@@ -25,6 +25,8 @@ pub(crate) struct Scenario {
     pub(crate) callers: usize,
     /// Whether all callers use the same key.
     pub(crate) is_contended: bool,
+    /// Whether it counts the scripts of a long queue. It has one long round, because the queue takes seconds to drain.
+    pub(crate) is_crowd: bool,
     /// The mode of a call, by its number.
     pub(crate) mode: fn(usize) -> Mode,
     pub(crate) section: Duration,
@@ -38,7 +40,13 @@ impl Scenario {
     /// Returns the factor by which its rounds are longer. Clients that compete need many turns each, and those that poll need
     /// time to spread their pauses.
     pub(crate) const fn stretch(&self) -> u32 {
-        if self.is_contended && self.clients > 1 { 5 } else { 1 }
+        if self.is_crowd {
+            10
+        } else if self.is_contended && self.clients > 1 {
+            5
+        } else {
+            1
+        }
     }
 
     pub(crate) fn start_servers(&self) -> Result<Servers> {
@@ -58,6 +66,7 @@ fn own_keys(title: impl Into<String>, callers: usize, subjects: &[Subject]) -> S
         clients: 1,
         callers,
         is_contended: false,
+        is_crowd: false,
         mode: |_| Mode::Exclusive,
         section: Duration::ZERO,
         other_work: Duration::ZERO,
@@ -74,7 +83,7 @@ fn one_key(title: impl Into<String>, clients: usize, subjects: &[Subject]) -> Sc
 const LIBRARIES: [Subject; 5] = [Tairlock, Rslock, Rlock, AsyncRedisLock, Distkit];
 
 pub(crate) fn all() -> Vec<Scenario> {
-    [free_locks(), busy_locks(), several_holders(), counters(), runs_once()].concat()
+    [free_locks(), busy_locks(), several_holders(), crowds(), counters(), runs_once()].concat()
 }
 
 pub(crate) fn by_title(title: &str) -> Result<Scenario> {
@@ -174,6 +183,28 @@ fn several_holders() -> Vec<Scenario> {
             ..one_key("64 clients with 8 permits", 64, &[Blpop, BareQueue, OwnScripts, Tairlock])
         },
     ]
+}
+
+fn crowds() -> Vec<Scenario> {
+    let pollers = [10, 100].map(|clients| {
+        let title = format!("A crowd of {clients} clients that poll, 20 ms under the lock");
+        Scenario {
+            is_crowd: true,
+            section: Duration::from_millis(20),
+            ..one_key(title, clients, &[Polling])
+        }
+    });
+    let paced = [10, 100].map(|clients| {
+        let title =
+            format!("A crowd of 200 tasks in {clients} clients, with {RATE} permits a second");
+        Scenario {
+            is_crowd: true,
+            callers: 200,
+            mode: |_| Mode::Paced,
+            ..one_key(title, clients, &[Tairlock])
+        }
+    });
+    [pollers, paced].concat()
 }
 
 /// The base is a bare lock and its release, which are two round trips.

@@ -11,10 +11,15 @@ pub(crate) enum Mode {
     Read,
     Write,
     Permit,
+    /// A permit that stays taken for a second, as one of [`RATE`].
+    Paced,
 }
 
-/// The size of every semaphore.
+/// The size of the semaphore of [`Mode::Permit`].
 pub(crate) const PERMITS: u32 = 8;
+
+/// The grants a second of [`Mode::Paced`].
+pub(crate) const RATE: u32 = 50;
 
 /// The work of a caller under its lock, with the times at which it began and ended.
 pub(crate) struct Section {

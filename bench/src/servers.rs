@@ -208,18 +208,22 @@ pub(crate) struct Usage {
     pub(crate) reads: f64,
     /// The commands of the servers, with those inside scripts.
     pub(crate) commands: f64,
+    pub(crate) scripts: f64,
 }
 
 impl Usage {
     pub(crate) fn now(urls: &[String]) -> Result<Self> {
         let client_cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime))?.as_secs_f64();
-        let mut usage = Self { client_cpu, server_cpu: 0.0, reads: 0.0, commands: 0.0 };
+        let mut usage =
+            Self { client_cpu, server_cpu: 0.0, reads: 0.0, commands: 0.0, scripts: 0.0 };
         for url in urls {
             let info = info(url)?;
             let field = |name| info.get::<f64>(name).with_context(|| format!("INFO has no {name}"));
             usage.server_cpu += field("used_cpu_sys")? + field("used_cpu_user")?;
             usage.reads += field("total_reads_processed")?;
             usage.commands += field("total_commands_processed")?;
+            usage.scripts +=
+                calls(&info, "eval").unwrap_or(0.0) + calls(&info, "evalsha").unwrap_or(0.0);
         }
         Ok(usage)
     }
@@ -231,6 +235,7 @@ impl Usage {
             server_cpu: (self.server_cpu - before.server_cpu) / units,
             reads: (self.reads - before.reads) / units,
             commands: (self.commands - before.commands) / units,
+            scripts: (self.scripts - before.scripts) / units,
         }
     }
 }
@@ -241,5 +246,11 @@ pub(crate) fn query<T: redis::FromRedisValue>(url: &str, command: &str) -> Resul
 }
 
 fn info(url: &str) -> Result<InfoDict> {
-    query(url, "INFO")
+    query(url, "INFO default commandstats")
+}
+
+/// Returns how often the server has run `command`; `None` if it never has.
+fn calls(info: &InfoDict, command: &str) -> Option<f64> {
+    let statistics: String = info.get(&format!("cmdstat_{command}"))?;
+    statistics.strip_prefix("calls=")?.split(',').next()?.parse().ok()
 }

@@ -25,6 +25,7 @@ const COST: [Column<Row>; 4] = [
     ("reads", |row| format!("{:.2}", row.reads)),
     ("commands", |row| format!("{:.1}", row.commands)),
 ];
+const SCRIPTS: Column<Row> = ("scripts", |row| format!("{:.1}", row.scripts));
 const HELD: [Column<Held>; 7] = [
     ("", |held| held.subject.clone()),
     ("leases", |held| count(held.leases.into())),
@@ -73,6 +74,9 @@ impl Display for Comparison {
             columns.extend(TURNS);
         }
         columns.extend(COST);
+        if self.is_crowd {
+            columns.push(SCRIPTS);
+        }
         table(f, &columns, &self.rows)
     }
 }

@@ -25,6 +25,8 @@ pub(crate) struct Comparison {
     title: String,
     server: String,
     callers: usize,
+    #[serde(skip)]
+    is_crowd: bool,
     chart: Option<&'static str>,
     rows: Vec<Row>,
 }
@@ -52,6 +54,7 @@ struct Row {
     server_cpu: f64,
     reads: f64,
     commands: f64,
+    scripts: f64,
 }
 
 /// The rounds of a subject, and those of the same subject in another revision.
@@ -123,8 +126,8 @@ impl Comparison {
             rows.push(Row { is_own, gain, ..Row::new(subject.name().into(), rounds, base) });
             rows.extend(build.map(|build| Row::new(build.name_of(*subject), beside, base)));
         }
-        let &Scenario { callers, chart, .. } = scenario;
-        Self { title: scenario.title.clone(), server, callers, chart, rows }
+        let &Scenario { callers, is_crowd, chart, .. } = scenario;
+        Self { title: scenario.title.clone(), server, callers, is_crowd, chart, rows }
     }
 }
 
@@ -152,6 +155,7 @@ impl Row {
             server_cpu: median(|round| round.per_call.server_cpu),
             reads: median(|round| round.per_call.reads),
             commands: median(|round| round.per_call.commands),
+            scripts: median(|round| round.per_call.scripts),
         }
     }
 }

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use tairlock::{Confirm, distributed_lock};
 
 use super::{Client, POOL_SIZE, hold};
-use crate::section::{Mode, PERMITS, Section};
+use crate::section::{Mode, PERMITS, RATE, Section};
 
 const WAIT: Duration = Duration::from_secs(60);
 
@@ -32,6 +32,11 @@ impl Client for Guards {
             Mode::Exclusive => hold!(client.lock(key).ttl(ttl).wait(WAIT).acquire(), section),
             Mode::Read => hold!(client.rw_lock(key).ttl(ttl).wait(WAIT).read(), section),
             Mode::Write => hold!(client.rw_lock(key).ttl(ttl).wait(WAIT).write(), section),
+            Mode::Paced => {
+                let permit =
+                    client.semaphore(key, RATE).permits(1).min_hold(Duration::from_secs(1));
+                hold!(permit.ttl(ttl).wait(WAIT).acquire(), section)
+            }
             Mode::Permit => {
                 hold!(client.semaphore(key, PERMITS).ttl(ttl).wait(WAIT).acquire(), section)
             }

@@ -61,7 +61,7 @@ impl Client for Rlock {
             Mode::Exclusive => hold!(client.acquire_mutex_with_options(key, options), section),
             Mode::Read => hold!(client.acquire_read_with_options(key, options), section),
             Mode::Write => hold!(client.acquire_write_with_options(key, options), section),
-            Mode::Permit => bail!("rlock has no semaphore"),
+            Mode::Permit | Mode::Paced => bail!("rlock has no semaphore"),
         }
     }
 }
@@ -101,7 +101,7 @@ impl Client for Distkit {
             Mode::Exclusive => hold!(Mutex::new(options).lock(), section),
             Mode::Read => hold!(RwLock::new(options).read(), section),
             Mode::Write => hold!(RwLock::new(options).write(), section),
-            Mode::Permit => bail!("distkit has no semaphore"),
+            Mode::Permit | Mode::Paced => bail!("distkit has no semaphore"),
         }
     }
 }
