@@ -3,7 +3,7 @@
 use std::{ffi::OsStr, os::unix::ffi::OsStrExt as _, process::Command};
 
 use serde_json::{Value, json};
-use tairlock_tests::{server::Server, test_server::Endpoint};
+use tairlock_tests::{Proxy, server::Server, test_server::Endpoint};
 
 use crate::fixtures::{Cli, TAIRLOCK, server};
 
@@ -176,6 +176,21 @@ fn watch_outlasts_an_outage() {
     server.kill();
     assert!(watch.line().ends_with("still watching"));
     server.restart().expect("the server again");
+    assert!(watch.line().ends_with("job: free, 0 waiting"));
+}
+
+#[test]
+fn watch_outlasts_unknown_replies_unless_it_begins_with_one() {
+    let (server, _) = server();
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let cli = Cli::new(&proxy.url());
+    let watch = cli.start_with_errors(&["watch", "job", "--interval", "20ms", "--timeout", "30s"]);
+    assert!(watch.line().ends_with("job: free, 0 waiting"));
+    proxy.answer("", b"-ERR something new\r\n");
+    assert!(watch.line().ends_with("still watching"));
+    let late = cli.output(&["watch", "job", "--timeout", "30s"]);
+    assert!(late.code == Some(125) && late.stderr.contains("something new"), "{late:?}");
+    proxy.heal();
     assert!(watch.line().ends_with("job: free, 0 waiting"));
 }
 
