@@ -98,6 +98,11 @@ impl ConnectionDetection<'_> {
         }
     }
 
+    /// Begins with `PING`, which shows whether the server has admitted the connection.
+    pub const fn ping_first(&mut self) {
+        self.pings = true;
+    }
+
     /// Returns whether the next batch has commands that a server may not know, so that further ones may join them.
     #[must_use]
     pub const fn is_probing(&self) -> bool {

@@ -11,6 +11,7 @@ mod lease_lost_beside_open_connection;
 mod lease_without_its_thread;
 mod lock_kept_by_unpolled_waiter;
 mod open_connection_left_unused;
+mod opening_misled_by_brief_error;
 mod permit_granted_but_not_stored;
 mod places_lost_without_publish;
 mod renewal_overwrites_another_key;
