@@ -40,8 +40,8 @@ impl Display for Report {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         writeln!(
             f,
-            "# Benchmark results\n\n`{}` wrote this page on {}.",
-            self.command, self.machine
+            "# Benchmark results\n\n`{}` wrote this page with revision {}, on {}.",
+            self.command, self.revision, self.machine
         )?;
         if f.alternate() {
             let page = "[The benchmark's page](../../bench/README.md)";

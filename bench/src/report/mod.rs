@@ -15,6 +15,7 @@ use crate::{held::Held, process::Build, round::Round, scenario::Scenario, subjec
 pub(crate) struct Report {
     command: String,
     machine: String,
+    revision: String,
     pub(crate) comparisons: Vec<Comparison>,
     pub(crate) held: Vec<Held>,
 }
@@ -93,6 +94,7 @@ impl Report {
         let words: Vec<_> = ["bench/run".into()].into_iter().chain(env::args().skip(1)).collect();
         Ok(Self {
             command: words.join(" "),
+            revision: revision().unwrap_or_else(|| "unknown".into()),
             machine: format!("{} cores of {model}", thread::available_parallelism()?),
             comparisons: Vec::new(),
             held: Vec::new(),
@@ -182,4 +184,11 @@ fn count(value: f64) -> String {
         small @ ..1_000 => small.to_string(),
         large => format!("{},{:03}", count((large / 1_000) as f64), large % 1_000),
     }
+}
+
+/// Returns the commit of the checkout, with a mark if files have changed since.
+fn revision() -> Option<String> {
+    let arguments = ["describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"];
+    let output = std::process::Command::new("git").args(arguments).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
