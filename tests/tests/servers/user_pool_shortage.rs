@@ -34,7 +34,7 @@ impl Rig {
     fn aged() -> (Self, Client, r2d2::PooledConnection<redis::Client>) {
         let rig = Self::new(Pool::builder().max_lifetime(Some(TIMEOUT)));
         let (client, kept) = (rig.client(Client::builder()), rig.pool.get().expect("a connection"));
-        // No event marks the end of a lifetime.
+        #[expect(clippy::disallowed_methods, reason = "no event marks the end of a lifetime")]
         std::thread::sleep(TIMEOUT);
         (rig, client, kept)
     }
@@ -133,13 +133,13 @@ fn aged_connection_serves_until_it_has_a_replacement() {
 fn idle_connection_is_kept_only_while_the_pool_is_in_use() {
     let rig = Rig::new(Pool::builder().idle_timeout(Some(TIMEOUT)));
     let (client, kept) = (rig.client(Client::builder()), rig.pool.get().expect("a connection"));
-    // No event marks the end of the idle timeout.
+    #[expect(clippy::disallowed_methods, reason = "no event marks the end of the idle timeout")]
     std::thread::sleep(TIMEOUT);
     lock_once(&client, "idle").expect("a free lock");
 
     drop(kept);
     rig.proxy.silence("SET idle");
-    // No event marks the end of the idle timeout.
+    #[expect(clippy::disallowed_methods, reason = "no event marks the end of the idle timeout")]
     std::thread::sleep(TIMEOUT);
     lock_once(&client, "k").expect("another connection");
 }
