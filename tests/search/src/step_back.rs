@@ -8,6 +8,10 @@ use crate::{
     servers::Front,
 };
 
+/// The errors of a grant and of an update whose confirmation was discarded.
+const DISCARDED: [&str; 2] =
+    ["led the connection to another server", "may or may not have been written"];
+
 /// A difference between the findings of two revisions for one seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Change {
@@ -27,14 +31,14 @@ pub enum Change {
 impl Change {
     pub fn between(scenario: &Scenario, before: &Finding, now: &Finding) -> Option<Self> {
         let is_at_a_limit = scenario.has_small_server() || scenario.has_slow_replies();
-        let has_switched = scenario.front == Front::HiddenProxy && scenario.has_failover();
+        let has_switched = scenario.front != Front::Direct && scenario.has_failover();
         Some(if is_worse(before, now) {
             if is_at_a_limit { Self::BetterAtALimit } else { Self::Better }
         } else if !is_worse(now, before) {
             return None;
         } else if scenario.setup.command_set != CommandSet::Detect {
             Self::StatedCommandSet
-        } else if has_switched && now.evidence.contains("led the connection to another server") {
+        } else if has_switched && DISCARDED.iter().any(|it| now.evidence.contains(it)) {
             Self::SwitchedProxy
         } else if is_at_a_limit && !has_collapsed(now, before) {
             Self::WorseAtALimit

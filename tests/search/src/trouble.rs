@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tairlock::CommandSet;
 use tairlock_offline::{
     random::Random,
     world::{now, sleep, sleep_until},
@@ -99,6 +100,10 @@ impl Trouble {
                     }
                     Front::KnownProxy | Front::HiddenProxy => Fate::IsLeft,
                 };
+                // A client that sends no `INFO` needs an endpoint that closes its old connections, as the manual says.
+                let is_blind = scenario.setup.command_set != CommandSet::Detect
+                    && scenario.front == Front::Direct;
+                let fate = if is_blind { Fate::Dies } else { fate };
                 let delay = it.ms(0, 2_500);
                 return Self {
                     kind: Kind::Failover(cause, delay, fate),
