@@ -42,8 +42,8 @@ mod recovery;
 mod reference;
 mod regressions;
 mod renewal;
-#[cfg(feature = "tokio")]
 mod script_time;
+#[cfg(feature = "tokio")]
 mod subscriber;
 mod transactions;
 mod turns;
