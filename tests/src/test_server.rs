@@ -248,7 +248,11 @@ impl TestServer {
             Self::Memory(store) => {
                 store.with_store(|store| store.delete(&key_of(key), time::now()));
             }
-            Self::Real(real) => real.run(redis::cmd("DEL").arg(key)),
+            Self::Real(real) => {
+                // A grant does not wait for the minority of a quorum, whose acquire would create the key after its deletion.
+                real.await_agreement(key);
+                real.run(redis::cmd("DEL").arg(key));
+            }
         }
     }
 
@@ -384,6 +388,18 @@ impl LazyServers {
             reply.unwrap_or_else(|error| panic!("inspecting the server: {error}"))
         };
         self.started().inspection.iter().map(query).collect()
+    }
+
+    /// Waits until all members of a quorum have the same value under `key`. A member that has missed a grant ends this after 5 s.
+    fn await_agreement(&self, key: &[u8]) {
+        if !matches!(self.kind, DeploymentKind::Quorum) {
+            return;
+        }
+        let end = time::now() + Duration::from_secs(5);
+        wait_until("a grant on all members", || {
+            let values: Vec<Option<Vec<u8>>> = self.query(redis::cmd("GET").arg(key));
+            values.iter().all(|value| *value == values[0]) || time::now() > end
+        });
     }
 
     fn run(&self, command: &redis::Cmd) {
