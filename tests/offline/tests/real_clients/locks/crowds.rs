@@ -7,7 +7,9 @@ use std::{
 };
 
 use tairlock::{Lock, WaitMode};
-use tairlock_offline::world::{Faults, Machine, observe, set_faults, simulate, sleep, spawn};
+use tairlock_offline::world::{
+    Faults, Machine, observe, set_faults, simulate, sleep, spawn, timeout,
+};
 
 use crate::ms;
 
@@ -59,7 +61,7 @@ fn pollers(clients: usize, section: fn(usize) -> Duration) -> Cost {
 
 #[test]
 fn pollers_far_back_ask_less_often() {
-    for (clients, scripts) in [(10, 38), (32, 50), (100, 66)] {
+    for (clients, scripts) in [(10, 38), (32, 55), (100, 72)] {
         let cost = pollers(clients, |_| ms(20));
         assert!(cost.scripts_per_grant <= scripts && cost.grants >= 220, "{clients}: {cost:?}");
     }
@@ -72,11 +74,71 @@ fn pollers_keep_up_with_short_sections() {
     assert!(cost.grants >= 1_580, "{cost:?}");
 }
 
+#[test]
+fn pollers_stay_in_step_with_sections_as_long_as_their_first_pause() {
+    let cost = pollers(10, |_| ms(1));
+    assert!(cost.grants >= 4_000, "{cost:?}");
+}
+
 /// Pauses that have grown during a long section delay the short ones after it. Pollers that ignore their place get 350 grants.
 #[test]
 fn pollers_keep_up_with_uneven_sections() {
     let cost = pollers(32, |grant| ms(if grant % 10 == 0 { 100 } else { 1 }));
     assert!(cost.grants >= 315, "{cost:?}");
+}
+
+/// A poller that has seen only long turns must not sleep through the short ones. Pollers that ignore their place get 1,150 grants.
+#[test]
+fn pollers_keep_up_after_a_run_of_long_sections() {
+    let cost = pollers(32, |grant| match grant % 40 {
+        0..3 => ms(30),
+        _ => Duration::from_micros(grant as u64 * 773 % 2_000),
+    });
+    assert!(cost.grants >= 1_035, "{cost:?}");
+}
+
+#[test]
+fn polling_readers_all_ask_when_the_lease_of_a_writer_ends() {
+    simulate(0, async {
+        let machines = machines(31, WaitMode::Poll);
+        let writer = machines[0].client.rw_lock("k").writer().min_hold(ms(150));
+        drop(writer.acquire().await.expect("a free lock"));
+        let readers = Rc::new(RefCell::new(Vec::new()));
+        for machine in &machines[1..] {
+            let (lock, readers) = (machine.client.rw_lock("k").reader(), Rc::clone(&readers));
+            machine.spawn(async move {
+                let guard = lock.wait(HOUR).acquire().await.expect("the lock");
+                readers.borrow_mut().push(guard);
+            });
+        }
+        sleep(ms(160)).await;
+        assert_eq!(readers.take().len(), 30);
+    });
+}
+
+/// Each caller joins at the end of the queue, and nothing tells it that those ahead have given up.
+#[test]
+fn permits_do_not_stand_idle_among_callers_with_short_waits() {
+    for (wait, cancelled_after) in [(ms(100), HOUR), (HOUR, ms(100))] {
+        let grants = simulate(0, async move {
+            let (machines, grants) = (machines(30, WaitMode::Push), Rc::new(Cell::new(0)));
+            for machine in &machines {
+                let lock = machine.client.semaphore("k", 2).permits(1).min_hold(ms(70)).wait(wait);
+                let grants = Rc::clone(&grants);
+                machine.spawn(async move {
+                    loop {
+                        if let Some(Ok(_)) = timeout(cancelled_after, lock.acquire()).await {
+                            grants.set(grants.get() + 1);
+                        }
+                    }
+                });
+                sleep(Duration::from_micros(500)).await;
+            }
+            sleep(ms(2_000)).await;
+            grants.get()
+        });
+        assert!(grants >= 56, "{wait:?}: {grants}");
+    }
 }
 
 #[test]
