@@ -3,6 +3,7 @@
 #[path = "../../../compat/troubles/asynchronous.rs"]
 mod asynchronous;
 mod laws;
+mod limiter;
 mod mild;
 mod pool;
 #[path = "../../../compat/troubles/table.rs"]
