@@ -4,8 +4,9 @@ use std::sync::{Arc, Weak};
 
 use super::{
     Dial,
-    connection::{RedisConnection, dial, dial_error, select_database},
+    connection::RedisConnection,
     convert::{refuses_hello, resp2, resp3, without_database},
+    dial::{dial, dial_error, select_database},
     endpoint::{Endpoint, Located},
     pool::Pool,
     subscriber::InvalidationSubscriber,
