@@ -11,7 +11,7 @@ const LIMIT: Duration = Duration::from_secs(10);
 ///
 /// Their words may mean a switchover of two seconds, or a command that will never work. Only time tells which.
 #[derive(Debug, Default)]
-pub(crate) struct UnknownStreak {
+pub struct UnknownStreak {
     since: Option<Timestamp>,
 }
 
@@ -23,6 +23,11 @@ impl UnknownStreak {
             return false;
         }
         now >= *self.since.get_or_insert(now) + LIMIT
+    }
+
+    /// Records the `error` of an attempt. Returns whether a caller that has time left tries again.
+    pub fn allows_retry(&mut self, error: &BackendError, now: Timestamp) -> bool {
+        !self.has_lasted(error, now) && error.may_pass()
     }
 
     /// Records an attempt with any other outcome.
