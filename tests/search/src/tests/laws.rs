@@ -2,21 +2,17 @@
 
 use tairlock::Confirm;
 
+use super::troubled;
 use crate::{
     client::Setup,
     judge::{Verdict, judge},
     ms,
     run::Run,
-    scenario::{ONSET, Scenario},
+    scenario::Scenario,
     step_back::Change,
-    trouble::{Cause, Fate, Kind, Trouble},
+    trouble::{Cause, Fate, Kind},
     work::Work,
 };
-
-fn troubled(seed: u64, kind: Kind, millis: u64) -> Scenario {
-    let trouble = Trouble { kind, at: ONSET, lasts: ms(millis), member: None };
-    Scenario { troubles: vec![trouble], ..Scenario::calm(seed) }
-}
 
 #[test]
 fn seed_decides_the_whole_run() {

@@ -10,3 +10,14 @@ mod pool;
 mod table;
 
 use tairlock_offline::world::sleep;
+
+use crate::{
+    ms,
+    scenario::{ONSET, Scenario},
+    trouble::{Kind, Trouble},
+};
+
+fn troubled(seed: u64, kind: Kind, millis: u64) -> Scenario {
+    let trouble = Trouble { kind, at: ONSET, lasts: ms(millis), member: None };
+    Scenario { troubles: vec![trouble], ..Scenario::calm(seed) }
+}
