@@ -32,7 +32,7 @@ struct Arguments {
     /// Runs only the subjects whose name contains this text, as for a profile. Can be repeated.
     #[arg(long, value_name = "TEXT")]
     subject: Vec<String>,
-    /// The number of rounds. The subjects take turns in each. A crowd has only one.
+    /// The number of rounds. The subjects take turns in each.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
     /// The time of one subject in one round. It is five times as long where clients compete, and ten times for a crowd.
@@ -131,8 +131,7 @@ fn compare(
             Measured { subject, rounds: Vec::new(), beside: Vec::new() },
         ));
     }
-    let rounds = if scenario.is_crowd { 1 } else { arguments.rounds };
-    for round in 0..rounds {
+    for round in 0..arguments.rounds {
         for (callers, other, Measured { subject, rounds, beside }) in &mut subjects {
             let mut builds = vec![(callers, rounds)];
             builds.extend(other.as_mut().map(|other| (other, beside)));

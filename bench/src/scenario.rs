@@ -25,7 +25,7 @@ pub(crate) struct Scenario {
     pub(crate) callers: usize,
     /// Whether all callers use the same key.
     pub(crate) is_contended: bool,
-    /// Whether it counts the scripts of a long queue. It has one long round, because the queue takes seconds to drain.
+    /// Whether it counts the scripts of a long queue. Its rounds are long, because a caller waits for seconds.
     pub(crate) is_crowd: bool,
     /// The mode of a call, by its number.
     pub(crate) mode: fn(usize) -> Mode,
