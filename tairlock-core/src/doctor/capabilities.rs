@@ -25,7 +25,7 @@ pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
         findings.push(Finding::notice("commands", reason, remedy));
     }
     if facts.tracks == Some(false) {
-        let reason = "the server sends no invalidations: waiters poll every few milliseconds";
+        let reason = "the server sends no invalidations: waiters poll, ten times a second or more";
         let remedy = "allow `CLIENT TRACKING`, where the server has it";
         findings.push(Finding::notice("waiting", reason, remedy));
     }
