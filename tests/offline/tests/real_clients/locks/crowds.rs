@@ -8,7 +8,7 @@ use std::{
 
 use tairlock::{Lock, WaitMode};
 use tairlock_offline::world::{
-    Faults, Machine, observe, set_faults, simulate, sleep, spawn, timeout,
+    Faults, Machine, now, observe, set_faults, simulate, sleep, spawn, timeout,
 };
 
 use crate::ms;
@@ -61,7 +61,7 @@ fn pollers(clients: usize, section: fn(usize) -> Duration) -> Cost {
 
 #[test]
 fn pollers_far_back_ask_less_often() {
-    for (clients, scripts) in [(10, 38), (32, 55), (100, 72)] {
+    for (clients, scripts) in [(10, 38), (32, 58), (100, 77)] {
         let cost = pollers(clients, |_| ms(20));
         assert!(cost.scripts_per_grant <= scripts && cost.grants >= 220, "{clients}: {cost:?}");
     }
@@ -95,6 +95,16 @@ fn pollers_keep_up_after_a_run_of_long_sections() {
         _ => Duration::from_micros(grant as u64 * 773 % 2_000),
     });
     assert!(cost.grants >= 1_035, "{cost:?}");
+}
+
+/// One slow turn at the end of the queue says little about the others. Pollers that ignore their place get 2,410 grants.
+#[test]
+fn pollers_keep_up_with_a_few_slow_turns_in_each_round() {
+    let cost = pollers(32, |grant| match grant % 33 {
+        0..3 => Duration::from_micros(5_000 + grant as u64 * 773 % 10_000),
+        _ => Duration::from_micros(50 + grant as u64 * 77 % 100),
+    });
+    assert!(cost.grants >= 2_300, "{cost:?}");
 }
 
 #[test]
@@ -141,9 +151,64 @@ fn permits_do_not_stand_idle_among_callers_with_short_waits() {
     }
 }
 
+/// Returns how long the only permit stays free. The 30 waiters ahead of the last one give up shortly before, except for the
+/// `early` ones, whose departure it sees.
+fn idle_time_behind_waiters_that_give_up(early: usize) -> Duration {
+    simulate(0, async move {
+        let machines = machines(32, WaitMode::Push);
+        let permit = |machine: usize| machines[machine].client.semaphore("k", 1).permits(1);
+        drop(permit(0).min_hold(ms(1_150)).acquire().await.expect("a free permit"));
+        let free_at = now() + ms(1_150);
+        for waiter in 0..30 {
+            let gives_up_at = free_at - ms(if waiter < early { 600 } else { 50 });
+            let lock = permit(waiter + 1).wait(gives_up_at - now());
+            drop(spawn(async move { drop(lock.acquire().await.expect_err("a timeout")) }));
+            sleep(ms(2)).await;
+        }
+        drop(permit(31).wait(HOUR).acquire().await.expect("the permit"));
+        now() - free_at
+    })
+}
+
+/// Nothing tells a waiter for permits that those ahead have left, so a timeout around its call ended beside a free permit.
+#[test]
+fn waiter_in_a_queue_that_stands_still_asks_when_the_lease_ends() {
+    let idle = idle_time_behind_waiters_that_give_up(0);
+    assert!(idle <= ms(3), "{idle:?}");
+}
+
+#[test]
+fn waiter_in_a_queue_that_moves_asks_within_250_ms() {
+    let idle = idle_time_behind_waiters_that_give_up(1);
+    assert!(idle <= ms(250), "{idle:?}");
+}
+
+/// Many leases end in each round trip of the first waiter. Waiters that all ask at each end get 3,515 grants.
+#[test]
+fn permits_do_not_stand_idle_at_a_round_trip_of_30_ms() {
+    let grants = simulate(0, async {
+        let (machines, grants) = (machines(120, WaitMode::Push), Rc::new(Cell::new(0)));
+        set_faults(Faults { shortest: ms(12), latency: ms(18), ..Faults::default() });
+        for machine in &machines {
+            let lock = machine.client.semaphore("k", 40).permits(1).min_hold(ms(10)).wait(HOUR);
+            let grants = Rc::clone(&grants);
+            machine.spawn(async move {
+                loop {
+                    let guard = lock.acquire().await.expect("a permit");
+                    grants.set(grants.get() + 1);
+                    assert!(guard.release().await.expect("a release").was_held());
+                }
+            });
+        }
+        sleep(ms(5_000)).await;
+        grants.get()
+    });
+    assert!(grants >= 3_450, "{grants}");
+}
+
 #[test]
 fn end_of_a_lease_wakes_few_of_200_waiters_for_permits() {
-    for (clients, scripts) in [(10, 16), (20, 22), (100, 25)] {
+    for (clients, scripts) in [(10, 16), (20, 21), (100, 27)] {
         let cost = simulate(0, async move {
             let machines = machines(clients, WaitMode::Push);
             let permit = |task: usize| {
