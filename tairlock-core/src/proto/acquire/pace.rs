@@ -19,6 +19,16 @@ const MAX_TURN: Duration = Duration::from_millis(12);
 /// make it sleep while the whole queue drains.
 const PLACES_PER_TURN: u32 = 4;
 
+/// A longer turn means that the queue has stood still, which says nothing about the leases that end next. Those of a burst end
+/// close together: the first waiters would get theirs, and the others would sleep beside free permits.
+const STANDSTILL: Duration = Duration::from_millis(50);
+
+/// A waiter with no more than this many ahead asks whenever a lease ends, because several may end at once.
+const FRONT: u32 = 4;
+
+/// The round trips by which a distant waiter asks sooner.
+const ROUND_TRIPS_EARLY: u32 = 4;
+
 #[derive(Debug)]
 pub(super) struct Pace {
     replied_at: Timestamp,
@@ -61,12 +71,13 @@ impl Pace {
     }
 
     /// Returns the time for which a waiter with hints leaves the ends of leases to those `ahead`: half of the time in which it
-    /// expects to be the second. It is at most [`MIN_OFFER`], because they may all be dead.
+    /// expects to reach the front. It is at most [`MIN_OFFER`], because they may all be dead.
     pub(super) fn lease_end_delay(&self, ahead: u32, round_trip: Duration) -> Duration {
-        // Only a request finds an ended lease. If leases end faster than the first waiter can ask, it needs the others.
-        if self.latest_turn < round_trip {
+        if self.latest_turn > STANDSTILL {
             return Duration::ZERO;
         }
-        (self.latest_turn.saturating_mul(ahead.saturating_sub(1)) / 2).min(MIN_OFFER)
+        let delay = self.latest_turn * ahead.saturating_sub(FRONT) / 2;
+        // Only a request finds an ended lease. If many end in each round trip, the front alone cannot ask often enough.
+        delay.saturating_sub(round_trip * ROUND_TRIPS_EARLY).min(MIN_OFFER)
     }
 }

@@ -151,21 +151,21 @@ fn permits_do_not_stand_idle_among_callers_with_short_waits() {
     }
 }
 
-/// Returns how long the only permit stays free. The 30 waiters ahead of the last one give up shortly before, except for the
+/// Returns how long the only permit stays free. The 60 waiters ahead of the last one give up shortly before, except for the
 /// `early` ones, whose departure it sees.
 fn idle_time_behind_waiters_that_give_up(early: usize) -> Duration {
     simulate(0, async move {
-        let machines = machines(32, WaitMode::Push);
+        let machines = machines(62, WaitMode::Push);
         let permit = |machine: usize| machines[machine].client.semaphore("k", 1).permits(1);
         drop(permit(0).min_hold(ms(1_150)).acquire().await.expect("a free permit"));
         let free_at = now() + ms(1_150);
-        for waiter in 0..30 {
+        for waiter in 0..60 {
             let gives_up_at = free_at - ms(if waiter < early { 600 } else { 50 });
             let lock = permit(waiter + 1).wait(gives_up_at - now());
             drop(spawn(async move { drop(lock.acquire().await.expect_err("a timeout")) }));
-            sleep(ms(2)).await;
+            sleep(ms(1)).await;
         }
-        drop(permit(31).wait(HOUR).acquire().await.expect("the permit"));
+        drop(permit(61).wait(HOUR).acquire().await.expect("the permit"));
         now() - free_at
     })
 }
@@ -179,8 +179,36 @@ fn waiter_in_a_queue_that_stands_still_asks_when_the_lease_ends() {
 
 #[test]
 fn waiter_in_a_queue_that_moves_asks_within_250_ms() {
-    let idle = idle_time_behind_waiters_that_give_up(1);
+    let idle = idle_time_behind_waiters_that_give_up(30);
     assert!(idle <= ms(250), "{idle:?}");
+}
+
+/// The queue stands still for a second, and then ten leases end within 100 ms. Waiters that took the first of those moves for the
+/// pace of the queue slept through the others, and the late grants made the next round late too.
+#[test]
+fn permits_of_a_burst_are_taken_as_they_end() {
+    let waits = simulate(0, async {
+        let waits = Rc::new(RefCell::new(Vec::new()));
+        for machine in machines(30, WaitMode::Push) {
+            let lock = machine.client.semaphore("k", 10).permits(1).min_hold(ms(1_500)).wait(HOUR);
+            let waits = Rc::clone(&waits);
+            drop(spawn(async move {
+                let began = now();
+                let guard = lock.acquire().await.expect("a permit");
+                waits.borrow_mut().push(now() - began);
+                sleep(ms(300)).await;
+                assert!(guard.release().await.expect("a release").was_held());
+            }));
+            sleep(ms(10)).await;
+        }
+        sleep(ms(4_000)).await;
+        waits.take()
+    });
+    assert_eq!(waits.len(), 30);
+    // Each caller takes the permit of one that came 100 ms before it.
+    for (round, waits) in (0..).zip(waits.chunks(10)) {
+        assert!(waits.iter().all(|wait| *wait <= ms(1_400) * round + ms(10)), "{round}: {waits:?}");
+    }
 }
 
 /// Many leases end in each round trip of the first waiter. Waiters that all ask at each end get 3,515 grants.
@@ -208,7 +236,7 @@ fn permits_do_not_stand_idle_at_a_round_trip_of_30_ms() {
 
 #[test]
 fn end_of_a_lease_wakes_few_of_200_waiters_for_permits() {
-    for (clients, scripts) in [(10, 16), (20, 21), (100, 27)] {
+    for (clients, scripts) in [(10, 17), (20, 23), (100, 28)] {
         let cost = simulate(0, async move {
             let machines = machines(clients, WaitMode::Push);
             let permit = |task: usize| {
