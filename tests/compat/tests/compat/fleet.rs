@@ -10,7 +10,7 @@ use crate::{
     tair,
 };
 
-const RELEASE: &str = "8a370673";
+const RELEASE: &str = "b4f5e3dd";
 const TURNS: usize = 25;
 
 /// The program of one revision, at one server.
