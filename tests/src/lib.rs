@@ -15,6 +15,7 @@ pub mod proxy;
 pub mod real_time;
 pub mod resp;
 pub mod server;
+pub mod tair_instance;
 pub mod targets;
 pub mod test_server;
 pub mod trials;

@@ -5,6 +5,7 @@
 //! on that connection. Replication passes through unparsed; `MONITOR` and `CLIENT REPLY OFF` are not
 //! supported.
 
+mod disclosure;
 mod faults;
 mod link;
 mod profile;
@@ -102,8 +103,18 @@ impl Proxy {
     /// The error of binding a port, or of connecting to the profile's replica.
     pub fn standing_in(upstream: SocketAddr, profile: Profile) -> io::Result<Self> {
         let proxy = Self::start(upstream)?;
-        proxy.shared.lock().stand_in = Some(StandIn::new(profile)?);
+        proxy.set_profile(profile)?;
         Ok(proxy)
+    }
+
+    /// Behaves as that hosted service from now on.
+    ///
+    /// # Errors
+    ///
+    /// The error of connecting to the profile's replica.
+    pub fn set_profile(&self, profile: Profile) -> io::Result<()> {
+        self.shared.lock().stand_in = Some(StandIn::new(profile, self.port())?);
+        Ok(())
     }
 
     /// Where clients connect to.

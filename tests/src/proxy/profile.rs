@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use tairlock_core::key::slot::slot;
 
+use super::disclosure::{self, AS_CLUSTER, COMPOSED, NO_PERSISTENCE, ONLY_ROLE, PLACEHOLDER};
 use super::faults::Fault;
 use super::record::begins_with;
 use super::script_check::broken_rule;
@@ -13,10 +14,26 @@ use crate::resp;
 /// A hosted service that the proxy stands in for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Profile {
-    /// Tair's proxy with its defaults: it checks scripts, and has no `HELLO`, no tracking and no `WAIT`.
+    /// Tair's proxy before 7.1.5: it checks scripts, and has no `HELLO`, no tracking and no `WAIT`.
     Tair,
     /// The same with read/write splitting. Every read outside of a script goes to the replica at this address.
     TairSplitting(SocketAddr),
+    /// Tair's proxy from 7.1.5, which answers `WAIT n` with `n` by itself. The source is Alibaba's
+    /// release notes, `support/apsaradb-for-redis-proxy-nodes`. It also poses as a cluster and as
+    /// a sentinel.
+    TairEcho,
+    /// A standard instance of Tair, which hides its replicas. Alibaba lists `WAIT` and `ROLE` among
+    /// its commands; that they work as in Redis is inferred.
+    TairStandard,
+    /// The same as a shard in direct mode, of a cluster whose primaries have these ports.
+    TairDirect([u16; 2]),
+    /// Azure Cache for Redis, which hides its replicas, and forwards `WAIT` (redisson#4068).
+    Azure,
+    /// Azure Managed Redis, which lists a placeholder for its replicas.
+    AzureManaged,
+    /// A server that lists no commands, and refuses those that Redis 7.0 lacks with this text, in
+    /// which `%` is the command. That scripts get the same words is inferred.
+    OwnWords(&'static str),
     /// A serverless cache, such as ElastiCache Serverless: no tracking, no `CONFIG` and no `WAIT`.
     Serverless,
     /// `TIME` returns integers to a script, in steps of a millisecond, as Dragonfly's does.
@@ -28,6 +45,30 @@ pub enum Profile {
     /// The commands of scripts are listed but switched off, as they are in Garnet by default.
     ScriptsOff,
 }
+
+impl Profile {
+    /// Upstash. Its manual has the empty `COMMAND`, and a user has published these words.
+    pub const UPSTASH: Self = Self::OwnWords("ERR Command is not available: '%'");
+
+    const fn is_tairs_proxy(self) -> bool {
+        matches!(self, Self::Tair | Self::TairSplitting(_) | Self::TairEcho)
+    }
+
+    const fn edits_of_info(self) -> &'static [&'static str] {
+        match self {
+            Self::TairEcho => &[ONLY_ROLE, NO_PERSISTENCE, AS_CLUSTER, COMPOSED],
+            Self::TairStandard => &[ONLY_ROLE, NO_PERSISTENCE],
+            Self::TairDirect(_) => &[ONLY_ROLE, NO_PERSISTENCE, AS_CLUSTER],
+            Self::Azure => &[ONLY_ROLE],
+            Self::AzureManaged => &[ONLY_ROLE, PLACEHOLDER],
+            _ => &[],
+        }
+    }
+}
+
+/// The optional commands of tairlock that Redis 7.0 lacks.
+const NEWER: [&str; 9] =
+    ["CAS", "CAD", "DELIFEQ", "DELEX", "EXGET", "EXSET", "EXCAS", "EXCAD", "WAITAOF"];
 
 /// What becomes of a command.
 pub(super) enum Treatment {
@@ -59,6 +100,14 @@ const NO_TIME: &str = "local server = redis \
     local redis = setmetatable({call = without_time(server.call), \
     pcall = without_time(server.pcall)}, {__index = server}) ";
 
+/// As [`INTEGER_TIME`], with `WORDS` as the error of an unknown command.
+const OWN_WORDS: &str = "local server = redis \
+    local redis = setmetatable({call = function(name, ...) \
+    local reply = server.pcall(name, ...) \
+    if type(reply) ~= 'table' or not reply.err then return reply end \
+    if reply.err:find('Unknown Redis command') then reply.err = ([[WORDS]]):gsub('%%', name) end \
+    error(reply) end}, {__index = server}) ";
+
 /// Does what `SET … NX GET` does, and returns nil in any case.
 const SET_WITHOUT_REPLY: &str = "redis.call('SET', KEYS[1], unpack(ARGV))";
 
@@ -66,18 +115,20 @@ const SET_WITHOUT_REPLY: &str = "redis.call('SET', KEYS[1], unpack(ARGV))";
 #[derive(Debug)]
 pub(super) struct StandIn {
     profile: Profile,
+    /// The port that clients connect to.
+    port: u16,
     replica: Option<TcpStream>,
     /// The scripts that the profile has rewritten, by the digest that clients know.
     scripts: Vec<(String, Vec<u8>)>,
 }
 
 impl StandIn {
-    pub(super) fn new(profile: Profile) -> io::Result<Self> {
+    pub(super) fn new(profile: Profile, port: u16) -> io::Result<Self> {
         let replica = match profile {
             Profile::TairSplitting(replica) => Some(TcpStream::connect(replica)?),
             _ => None,
         };
-        Ok(Self { profile, replica, scripts: Vec::new() })
+        Ok(Self { profile, port, replica, scripts: Vec::new() })
     }
 
     pub(super) fn treat(&mut self, words: &[Vec<u8>]) -> Treatment {
@@ -90,11 +141,17 @@ impl StandIn {
             let reply = ask(replica, words);
             return reply.map_or_else(|_| error("ERR redis temporary failure"), answer);
         }
+        if let Some(treatment) = self.disclose(words) {
+            return treatment;
+        }
         match self.profile {
-            Profile::Tair | Profile::TairSplitting(_) if lacks(&["HELLO", "ACL", "MODULE"]) => {
+            Profile::TairEcho if is_any(&["WAIT"]) => {
+                answer([b":", &words[1][..], b"\r\n"].concat())
+            }
+            profile if profile.is_tairs_proxy() && lacks(&["HELLO", "ACL", "MODULE"]) => {
                 Treatment::Answer(Fault::Unknown)
             }
-            Profile::Tair | Profile::TairSplitting(_) if is_any(&["EVAL", "EVALSHA"]) => {
+            profile if profile.is_tairs_proxy() && is_any(&["EVAL", "EVALSHA"]) => {
                 tair_refusal(words).map_or(Treatment::Forward, |text| error(&text))
             }
             Profile::Serverless if lacks(&["CONFIG"]) => Treatment::Answer(Fault::Unknown),
@@ -109,8 +166,55 @@ impl StandIn {
             Profile::ScriptsOff if is_any(&["EVAL", "EVALSHA", "SCRIPT"]) => {
                 error("ERR This instance has Lua scripting support disabled")
             }
+            Profile::OwnWords(_) if is_any(&["COMMAND"]) => answer(b"*0\r\n".into()),
+            Profile::OwnWords(text) if is_any(&NEWER) => {
+                error(&text.replace('%', &String::from_utf8_lossy(&words[0])))
+            }
+            Profile::OwnWords(text) if is_any(&["EVAL", "EVALSHA"]) => {
+                self.behind(&OWN_WORDS.replace("WORDS", text), words)
+            }
             _ => Treatment::Forward,
         }
+    }
+
+    /// Treats the questions about the server itself, if the service has its own answers.
+    fn disclose(&mut self, words: &[Vec<u8>]) -> Option<Treatment> {
+        let edits = Some(self.profile.edits_of_info()).filter(|it| !it.is_empty())?;
+        let is = |command| begins_with(words, command);
+        if is("INFO") {
+            let script =
+                disclosure::editing_info(edits) + "return redis.call('INFO', unpack(ARGV))";
+            let command = ["EVAL", &script, "0"].map(Vec::from);
+            return Some(Treatment::Rewrite(pack(&[&command, &words[1..]].concat())));
+        }
+        if is("EVAL") && String::from_utf8_lossy(&words[1]).contains("'INFO'") {
+            return Some(self.behind(&disclosure::editing_info(edits), words));
+        }
+        let (ports, is_proxy) = match self.profile {
+            // The words are from MicrosoftDocs/azure-docs#113007.
+            Profile::Azure if is("CONFIG") => return Some(error("ERR Command disallowed")),
+            // Alibaba discloses some settings. Which ones is inferred.
+            _ if is("CONFIG GET") && !words[2].starts_with(b"maxmemory") => {
+                return Some(answer(b"*0\r\n".into()));
+            }
+            Profile::TairDirect(ports) => (ports.to_vec(), false),
+            Profile::TairEcho => (vec![self.port], true),
+            _ => return None,
+        };
+        let reply = if is("CLUSTER INFO") {
+            disclosure::bulk("cluster_state:ok\r\n")
+        } else if is("CLUSTER SLOTS") {
+            disclosure::cluster_slots(&ports)
+        } else if is("CLUSTER NODES") {
+            disclosure::cluster_nodes(&ports, self.port, is_proxy)
+        } else if is_proxy && is("SENTINEL get-master-addr-by-name") {
+            // As on Alibaba's page on the Sentinel-compatible mode.
+            let address = ["127.0.0.1", &self.port.to_string()].map(disclosure::bulk);
+            format!("*2\r\n{}", address.concat())
+        } else {
+            return None;
+        };
+        Some(answer(reply.into()))
     }
 
     /// Sends the script behind `prelude`. The server knows that text under another digest than the client does.
