@@ -13,7 +13,7 @@ use super::{
     memory::MemoryBackend,
 };
 use crate::{
-    BackendError, BackendErrorKind, Confirm,
+    BackendError, BackendErrorKind, CommandSet, Confirm,
     doctor::Examination,
     memory::SharedStore,
     op::{ConfirmedOp, Op, PubSubChannel, Response},
@@ -24,21 +24,23 @@ use crate::{
 
 /// Returns the backend for `machine`.
 #[must_use]
-pub fn backend(server: &Arc<TestServer>, machine: &str) -> Arc<dyn Backend> {
+pub fn backend(server: &Arc<TestServer>, machine: &str, commands: CommandSet) -> Arc<dyn Backend> {
+    let is_tair = commands == CommandSet::Tair;
     let store = MemoryBackend::new(Arc::clone(server.store()));
-    Arc::new(TestBackend { server: Arc::clone(server), machine: machine.into(), store })
+    Arc::new(TestBackend { server: Arc::clone(server), machine: machine.into(), store, is_tair })
 }
 
 struct TestBackend {
     server: Arc<TestServer>,
     machine: Arc<str>,
     store: MemoryBackend,
+    is_tair: bool,
 }
 
 impl TestBackend {
     fn wrap(&self, connection: SharedConnection) -> SharedConnection {
         let (server, machine) = (Arc::clone(&self.server), Arc::clone(&self.machine));
-        Arc::new(TestConnection { server, machine, connection })
+        Arc::new(TestConnection { server, machine, connection, is_tair: self.is_tair })
     }
 }
 
@@ -101,6 +103,8 @@ struct TestConnection {
     server: Arc<TestServer>,
     machine: Arc<str>,
     connection: SharedConnection,
+    /// Whether values lack the mark of their last write, as TairStrings do.
+    is_tair: bool,
 }
 
 impl TestConnection {
@@ -158,7 +162,14 @@ impl Connection for TestConnection {
                     Poll::Pending => unreachable!("the embedded server replies at once"),
                 }
             };
-            let Delivery { at, reply } = self.server.serve(&self.machine, op, timeout, execute);
+            let Delivery { at, mut reply } = self.server.serve(&self.machine, op, timeout, execute);
+            match &mut reply {
+                Ok(Response::Current(stored)) if self.is_tair => stored.write_id = None,
+                Ok(Response::Values { found, .. }) if self.is_tair => {
+                    found.iter_mut().flatten().for_each(|stored| stored.write_id = None);
+                }
+                _ => {}
+            }
             clock.wait_for_background();
             if at > clock.now() {
                 VirtualClock::sleep_until(clock, at).await;

@@ -128,9 +128,10 @@ impl TestStore {
         }
         let mut builder = options(Client::builder().label(machine));
         builder.config.clock = Clock::of_test(Arc::clone(self.server.virtual_clock()));
+        let commands = builder.config.command_set;
         let built = builder
             .with_target({
-                let backend = backend(&self.server, machine);
+                let backend = backend(&self.server, machine, commands);
                 Box::new(|_| Ok(backend))
             })
             .client();
