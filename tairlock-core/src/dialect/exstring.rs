@@ -18,6 +18,14 @@ static SWAP: LuaScript =
     lua_script!("value_base.lua", "value_expiry.lua", "exstring_expiry.lua", "exstring_swap.lua");
 static PUT: LuaScript = lua_script!("exstring_expiry.lua", "exstring_put.lua");
 static REMOVE: LuaScript = lua_script!("value_base.lua", "exstring_remove.lua");
+static ABSENT: LuaScript = lua_script!("exstring_absent.lua");
+
+/// Asks whether the server lacks TairStrings. Only its clear answer causes a fall-back.
+pub(super) static IS_ABSENT: ScriptEncoding =
+    script_encoding!(|params, form| ABSENT.command(form, &[&params.key]), |_, reply| {
+        let error = BackendError::new(BackendErrorKind::Unsupported, "no TairString was served");
+        if let Reply::Int(1) = reply { Decoded::Unsupported(error) } else { Decoded::Error(error) }
+    });
 
 /// The actions that need more than one command.
 static SCRIPT: ScriptEncoding = script_encoding!(encode_script, decode_script);
@@ -63,6 +71,15 @@ impl ExString {
             ValueAction::Create { .. } | ValueAction::Overwrite { .. } => ExForm::Script,
             ValueAction::Remove { .. } => ExForm::Remove,
         }
+    }
+}
+
+/// Returns the script that can replace the plain command of `action`; `None` if it needs none.
+pub(super) fn script_for(action: &ValueAction) -> Option<&'static dyn Encoding> {
+    match ExString::form(action) {
+        ExForm::Swap | ExForm::SwapWithExpiry => Some(&SCRIPT),
+        ExForm::Remove => Some(&DELETE),
+        ExForm::Get | ExForm::Script | ExForm::RemoveByScript => None,
     }
 }
 

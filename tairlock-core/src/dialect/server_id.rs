@@ -22,6 +22,14 @@ pub(super) fn field_of<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
 }
 
+/// Returns whether `info` is that of a primary which tells nothing of its replication, as on
+/// Alibaba Cloud and Azure.
+fn hides_replication(info: &str) -> bool {
+    let tells = |name| field_of(info, name).is_some();
+    field_of(info, "role") == Some("master")
+        && !["connected_slaves", "slave0", "master_replid"].into_iter().any(tells)
+}
+
 /// The number of replies from which a connection tells a server from a proxy that asks any of its shards. With two shards and a
 /// random choice, one connection in 128 is mistaken, until its first false alarm closes it.
 const SAMPLES: usize = 8;
@@ -36,6 +44,7 @@ pub struct ServerId {
     former_term: Option<Box<str>>,
     is_primary: bool,
     is_node: bool,
+    hides_replication: bool,
 }
 
 impl ServerId {
@@ -78,13 +87,21 @@ impl ServerId {
             former_term: field("master_replid2").filter(is_promotion).map(Box::from),
             is_primary,
             is_node: [field("redis_mode"), field("server_mode")].contains(&Some("cluster")),
+            hides_replication: hides_replication(&info),
         }))
     }
 
-    /// Returns whether it names a process and a replication ID. A reply that a proxy has composed lacks one of them.
+    /// Returns whether it names a process, and a replication ID if it tells of replicas. A reply
+    /// that a proxy has composed lacks one of them.
     #[must_use]
     pub const fn is_complete(&self) -> bool {
-        self.run.is_some() && self.term.is_some()
+        self.run.is_some() && (self.term.is_some() || self.hides_replication)
+    }
+
+    /// Returns whether it tells its replication ID.
+    #[must_use]
+    pub const fn has_term(&self) -> bool {
+        self.term.is_some()
     }
 
     /// Returns whether it is a primary that tells its replication ID.

@@ -6,7 +6,17 @@ use super::{
     Batch, Command, Decoded, Encoding, OpParams, Probe, Reply, Support,
     probe::{int_means_supported, unsupported_only},
 };
-use crate::{BackendError, BackendErrorKind, Confirm, Key, op::Response};
+use crate::{
+    BackendError, BackendErrorKind, Confirm, Key,
+    error::backend::ConfirmFailure,
+    op::{Op, Response},
+};
+
+/// More replicas than any primary has. A server answers a `WAIT` for them with its real number,
+/// and Tair's proxy with this one.
+const TOO_MANY_REPLICAS: u32 = 1_000;
+
+const IS_REPLICA: &str = "the server is a replica, which waits for no others";
 
 /// `WAIT n ms`: the number of replicas that acknowledged, which may be less or more than `n`.
 #[derive(Debug)]
@@ -96,6 +106,43 @@ pub fn parse_acks(replies: &[Reply]) -> Option<u32> {
     u32::try_from(*acked).ok()
 }
 
+/// Returns the operation that shows whether `WAIT` counts replicas. It blocks for all of `timeout`.
+#[must_use]
+pub fn wait_check(timeout: Duration) -> Op {
+    let confirm = Confirm::replicas(TOO_MANY_REPLICAS).timeout(timeout);
+    // It is sent on a chosen connection, so nothing reads the key.
+    Op::WaitReplicas { key: Key::internal(b"tairlock:probe".to_vec()), confirm }
+}
+
+/// Returns the number of replicas that have answered a [`wait_check`].
+///
+/// # Errors
+/// The reason why `response` is no evidence, as the error of a write that was not sent.
+pub fn parse_wait_check(response: Result<Response, BackendError>) -> Result<u32, BackendError> {
+    let error = match response {
+        Ok(Response::AckedReplicas(acked @ ..TOO_MANY_REPLICAS)) => return Ok(acked),
+        // Only a real `WAIT` says this. The write's own refusal then leads to the primary.
+        Err(error) if error.to_string() == IS_REPLICA => return Ok(0),
+        Ok(_) => BackendError::new(
+            BackendErrorKind::Unsupported,
+            "a proxy answers WAIT by itself, without asking the replicas, so nothing can be \
+             confirmed; connect without the proxy, or leave `confirm` out and accept that a \
+             failover can lose a lock",
+        ),
+        Err(error) if error.is_unknown() => error.with_hint(&format!(
+            "`confirm` needs a server that answers `WAIT {TOO_MANY_REPLICAS} 1` with its number \
+             of replicas"
+        )),
+        Err(error) => error,
+    };
+    let error = error.into_unsent();
+    Err(if error.is_denied() {
+        error.with_confirm_failure(ConfirmFailure::Unavailable)
+    } else {
+        error
+    })
+}
+
 /// Returns the timeout in milliseconds, at least 1, because a server waits forever for 0.
 fn millis(confirm: Confirm) -> u64 {
     u64::try_from(confirm.effective_timeout().as_millis()).unwrap_or(u64::MAX).max(1)
@@ -112,8 +159,7 @@ fn unexpected(reply: Reply) -> Decoded {
     match reply {
         // The server has become a replica since the connection was opened.
         Reply::Error(error) if error.to_string().contains("cannot be used with replica") => {
-            let text = "the server is a replica, which waits for no others";
-            Decoded::Error(BackendError::new(BackendErrorKind::ReadOnly, text))
+            Decoded::Error(BackendError::new(BackendErrorKind::ReadOnly, IS_REPLICA))
         }
         other => Decoded::unexpected(other),
     }

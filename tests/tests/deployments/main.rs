@@ -15,6 +15,7 @@ mod early_wait;
 mod failover;
 mod fixtures;
 mod health;
+mod hidden_replicas;
 #[cfg(feature = "tls")]
 mod pem;
 mod plain_url;
@@ -31,9 +32,13 @@ mod sentinel;
 mod server_identity;
 mod startup;
 mod switching_proxy;
+mod tair_page;
+#[cfg(feature = "http")]
+mod tair_service;
 #[cfg(feature = "tls")]
 mod tls;
 mod troubles;
+mod wait_check;
 
 use std::{fmt::Debug, time::Duration};
 

@@ -30,6 +30,7 @@ mod moved_to_tair;
 #[cfg(feature = "tokio")]
 mod not_acquired;
 mod outages;
+mod own_words;
 #[cfg(feature = "tokio")]
 mod paused_holder;
 mod permissions;

@@ -1,0 +1,190 @@
+//! The section on services of the page on Tair, on a stand-in and on the test kit.
+
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+
+use axum::{Router, body::Body, extract::Path, http::Request, routing::post};
+use tairlock::{
+    Client, CommandSet, Confirm, Error, Operation, optimistic_retry,
+    testing::{self, TestStore},
+};
+use tairlock_axum::{Idempotency, IdempotencyLayer, LockRejection, OnIncomplete};
+use tairlock_tests::{
+    HANG_TIMEOUT,
+    proxy::Fault,
+    tair_instance::{Architecture, TairInstance},
+};
+use tower::ServiceExt;
+
+use crate::tair_page::PAGE;
+
+#[optimistic_retry(keys = ["{{mug}}:stock", "{{mug}}:delivery:{id}"], timeout = "90s")]
+async fn book(
+    #[value(default = 0)] stock: &mut u32,
+    #[value(default = false)] is_booked: &mut bool,
+    id: u64,
+) -> Result<(), Error> {
+    if !*is_booked {
+        *stock += 1;
+        *is_booked = true;
+    }
+    Ok(())
+}
+
+async fn deliver(Path(id): Path<u64>) -> Result<(), LockRejection> {
+    book(id).await.map_err(|error| LockRejection::from(error).not_executed())
+}
+
+fn routes(client: Client) -> Router {
+    let idempotency = Idempotency::new(client)
+        .ttl(Duration::from_secs(130))
+        .wait(Duration::from_secs(140))
+        .on_incomplete(OnIncomplete::Rerun); // A retry also runs after a crash.
+    let layer = IdempotencyLayer::new(idempotency).global_scope();
+    Router::new().route("/deliveries/{id}", post(deliver)).layer(layer)
+}
+
+async fn is_ready(client: &Client, has_succeeded: &AtomicBool) -> bool {
+    let checked = client.check_health(Duration::from_secs(3)).await;
+    has_succeeded.fetch_or(checked.is_ok(), Relaxed);
+    has_succeeded.load(Relaxed) && checked.err().is_none_or(|error| error.is_transient())
+}
+
+#[test]
+fn functions_above_are_those_of_the_page() {
+    for beginning in ["#[optimistic_retry(", "async fn is_ready"] {
+        let code = PAGE[PAGE.find(beginning).unwrap()..].split("```").next().unwrap();
+        assert!(include_str!("tair_service.rs").contains(code), "{code}");
+    }
+}
+
+/// The mistake that the page warns of: the id is not checked.
+#[optimistic_retry(keys = ["{{mug}}:stock", "{{mug}}:delivery:{id}"], timeout = "90s")]
+async fn book_blindly(
+    #[value(default = 0)] stock: &mut u32,
+    #[value(default = false)] is_booked: &mut bool,
+    id: u64,
+) -> Result<(), Error> {
+    (*stock, *is_booked) = (*stock + 1, true);
+    Ok(())
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Form {
+    WithoutRemedy,
+    AsOnThePage,
+    BlindNotExecuted,
+    BlindRerun,
+}
+
+/// The statuses of a delivery whose reply is lost and of its retry, and how often it is booked.
+const OUTCOMES: [(Form, [u16; 2], u32); 4] = [
+    (Form::WithoutRemedy, [503, 409], 1),
+    (Form::AsOnThePage, [503, 200], 1),
+    (Form::BlindNotExecuted, [503, 200], 2),
+    (Form::BlindRerun, [503, 200], 2),
+];
+
+fn service(client: &Client, form: Form) -> Router {
+    let mut idempotency = Idempotency::new(client.clone()).wait(HANG_TIMEOUT);
+    let handler = match form {
+        Form::AsOnThePage => return routes(client.clone()),
+        Form::WithoutRemedy => post(async |Path(id)| book(id).await.map_err(LockRejection::from)),
+        Form::BlindNotExecuted => post(async |Path(id)| {
+            book_blindly(id).await.map_err(|error| LockRejection::from(error).not_executed())
+        }),
+        Form::BlindRerun => {
+            idempotency = idempotency.on_incomplete(OnIncomplete::Rerun);
+            post(async |Path(id)| book_blindly(id).await.map_err(LockRejection::from))
+        }
+    };
+    let layer = IdempotencyLayer::new(idempotency).global_scope();
+    Router::new().route("/deliveries/{id}", handler).layer(layer)
+}
+
+async fn send(service: &Router, id: u64) -> u16 {
+    let request = Request::post(format!("/deliveries/{id}")).header("idempotency-key", id);
+    service.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap().status().as_u16()
+}
+
+async fn stock(client: &Client) -> u32 {
+    client.versioned::<u32>("{mug}:stock").read().await.unwrap().unwrap().value
+}
+
+async fn connect(instance: &TairInstance) -> Client {
+    let builder = Client::builder().url(instance.url()).confirm(Confirm::replicas(1));
+    builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT).build().await.unwrap()
+}
+
+#[tokio::test]
+async fn retry_after_a_lost_reply_books_once_only_if_the_id_is_checked() {
+    for (form, statuses, bookings) in OUTCOMES {
+        let instance = TairInstance::start(Architecture::Standard, 1);
+        let (client, proxy) = (connect(&instance).await, &instance.shards[0].endpoint);
+        let (_default, service) = (testing::set_default(client.clone()), service(&client, form));
+        assert_eq!(send(&service, 1).await, 200);
+
+        // One script reads the values, and then commits them.
+        let script = proxy.texts().into_iter().find(|it| it.contains("{mug}:delivery")).unwrap();
+        let script = script.split(' ').take(2).collect::<Vec<_>>().join(" ");
+        proxy.once(&script, Fault::Delay(Duration::ZERO));
+        proxy.once(&script, Fault::SwallowAndCut);
+        assert_eq!([send(&service, 2).await, send(&service, 2).await], statuses, "{form:?}");
+        assert_eq!(stock(&client).await, 1 + bookings, "{form:?}");
+    }
+}
+
+#[tokio::test]
+async fn test_kit_has_the_same_outcomes() {
+    for (form, statuses, bookings) in OUTCOMES {
+        let store = TestStore::new();
+        let client = store.machine_with("test", |it| it.command_set(CommandSet::Tair));
+        let service = service(&client, form);
+        assert_eq!(store.run(send(&service, 1)).await, 200);
+        store.inject(testing::Fault::disconnected().during(Operation::Write).on("{mug}:stock"));
+        let found = [store.run(send(&service, 2)).await, store.run(send(&service, 2)).await];
+        assert_eq!((found, stock(&client).await), (statuses, 1 + bookings), "{form:?}");
+    }
+}
+
+#[test]
+fn blocking_test_kit_loses_the_last_writer_only_as_tair() {
+    for set in [CommandSet::Tair, CommandSet::Scripts] {
+        let store = tairlock_sync::testing::TestStore::new();
+        let value = store.machine_with("a", |it| it.command_set(set)).versioned::<u64>("v");
+        value.create(&0).unwrap();
+        store.inject(testing::Fault::disconnected().during(Operation::Write));
+        match (set, store.run(|| value.update(crate::add))) {
+            (CommandSet::Tair, Err(Error::MaybeCommitted { .. }))
+            | (CommandSet::Scripts, Ok(())) => {}
+            other => panic!("{other:?}"),
+        }
+        assert_eq!(value.read().unwrap().unwrap().value, 1);
+    }
+}
+
+#[tokio::test]
+async fn readiness_tolerates_a_pause_after_a_success_and_never_a_proxy() {
+    let instance = TairInstance::start(Architecture::Standard, 1);
+    let (client, shard) = (connect(&instance).await, &instance.shards[0]);
+    let has_succeeded = AtomicBool::new(false);
+    let await_readiness = async |wanted: bool| {
+        let probing = async { while is_ready(&client, &has_succeeded).await != wanted {} };
+        tokio::time::timeout(HANG_TIMEOUT, probing).await.expect("a change of readiness");
+    };
+    shard.servers.link(0).stall();
+    assert!(!is_ready(&client, &has_succeeded).await);
+    shard.servers.link(0).mend();
+    await_readiness(true).await;
+
+    shard.servers.link(0).stall();
+    assert!(is_ready(&client, &has_succeeded).await, "a replica is missing");
+    shard.endpoint.answer("SET", b"-ERR READONLY you can't write against a read only instance\r\n");
+    assert!(is_ready(&client, &has_succeeded).await, "a switchover");
+
+    shard.endpoint.heal();
+    instance.change_to(Architecture::Proxy);
+    await_readiness(false).await;
+}
