@@ -102,7 +102,8 @@ fn added_proxy_stops_locks_until_it_is_removed(driver: &dyn Driver) {
     let run = OnceOptions::new("run");
     let ended = client.once(&run, &mut |_| {
         instance.change_to(Architecture::Proxy);
-        assert_echo(client.acquire(&lock()));
+        // On a thread, because the async driver cannot block inside a body.
+        std::thread::scope(|scope| _ = scope.spawn(|| assert_echo(client.acquire(&lock()))));
         Ok(b"paid".into())
     });
     assert_eq!(ended.expect("the result").unwrap(), b"paid");
