@@ -206,7 +206,7 @@ impl Op {
 }
 
 /// The idle time after which a connection may be dead without the client knowing it: servers and firewalls close idle ones.
-const MAX_IDLE: Duration = Duration::from_millis(500);
+pub(crate) const MAX_IDLE: Duration = Duration::from_millis(500);
 
 impl Op {
     /// Returns whether the driver must check, with `PING`, that a connection works which was `idle` for this time.

@@ -144,6 +144,31 @@ fn idle_connection_is_kept_only_while_the_pool_is_in_use() {
     lock_once(&client, "k").expect("another connection");
 }
 
+/// The pool is in use, so it has no replacement, when a firewall forgets the idle connections.
+#[test]
+fn no_call_is_sent_unchecked_after_the_idle_timeout() {
+    for uses_address in [false, true] {
+        let rig = Rig::new(Pool::builder().idle_timeout(Some(TIMEOUT)));
+        let beside = Proxy::start(rig.server.addr()).expect("a proxy");
+        let client = rig.client(Client::builder().url(beside.url()));
+        let _kept = rig.pool.get().expect("a connection");
+        if uses_address {
+            rig.proxy.cut();
+            _ = client.inspect("k");
+        }
+        assert_eq!(rig.carries_a_lock(&client), !uses_address);
+
+        [&rig.proxy, &beside].into_iter().for_each(|it| it.silence("SET carried"));
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "no event marks the end of the idle timeout"
+        )]
+        std::thread::sleep(TIMEOUT);
+        lock_once(&client, "job").expect("another connection");
+        assert_eq!(rig.proxy.count("SET job") + beside.count("SET job"), 1);
+    }
+}
+
 #[test]
 fn aged_connection_is_not_kept_after_a_timeout_an_error_or_a_failover() {
     let demoted =

@@ -3,6 +3,7 @@
 mod acquire_fails_with_listener_error;
 mod call_waits_for_each_release;
 mod candidates_quit_after_brief_error;
+mod confirmation_stopped_by_side_command;
 mod cut_reply_taken_for_another_protocol;
 mod extension_returns_late;
 mod lasting_error_after_limit_of_clients;
@@ -12,6 +13,7 @@ mod lease_without_its_thread;
 mod lock_kept_by_unpolled_waiter;
 mod open_connection_left_unused;
 mod opening_misled_by_brief_error;
+mod oversized_update_sent_again_and_again;
 mod permit_granted_but_not_stored;
 mod places_lost_without_publish;
 mod renewal_overwrites_another_key;
