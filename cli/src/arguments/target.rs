@@ -170,7 +170,7 @@ pub(super) fn without_empty_variable(argument: Arg) -> Arg {
 }
 
 /// The environment variables that a command under a lock does not receive. It keeps the label, so that a job's locks have one name.
-pub(crate) const VARIABLES: [&str; 13] = [
+pub(crate) const VARIABLES: [&str; 14] = [
     "TAIRLOCK_URL",
     "TAIRLOCK_CLUSTER",
     "TAIRLOCK_SENTINEL",
@@ -183,5 +183,6 @@ pub(crate) const VARIABLES: [&str; 13] = [
     "TAIRLOCK_PREFIX",
     "TAIRLOCK_TIMEOUT",
     "TAIRLOCK_CONFIRM",
+    "TAIRLOCK_TTL",
     "TAIRLOCK_COMMAND_SET",
 ];

@@ -12,7 +12,7 @@ use tairlock_core::{
         address,
         deployment::{
             Deployment as Servers, padding_warnings, prefix_flag_warning, read_command_set,
-            read_confirm,
+            read_confirm, read_ttl,
         },
         tls::choose_cryptography,
     },
@@ -143,6 +143,7 @@ fn builder(arguments: &TargetArguments) -> Result<ClientBuilder, ConfigError> {
         .connect_timeout(arguments.timeout)
         .response_timeout(arguments.timeout);
     let builder = read_confirm(env::var_os)?.into_iter().fold(builder, ClientBuilder::confirm);
+    let builder = read_ttl(env::var_os)?.into_iter().fold(builder, ClientBuilder::ttl);
     let builder = builder.command_set(read_command_set(env::var_os)?.unwrap_or_default());
     Ok(arguments.label.iter().fold(builder, |builder, label| builder.label(label.clone())))
 }

@@ -142,7 +142,7 @@ impl<'a> Supervisor<'a> {
         }
         let watchdog = command.spawn().context("cannot start the watchdog")?;
         let id = watchdog.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
-        let deadlines = Deadlines::new(lease, arguments.ttl(), arguments.kill_after);
+        let deadlines = Deadlines::new(lease, arguments.ttl_for_margins(), arguments.kill_after);
         Ok(Self {
             lease,
             arguments,
@@ -187,7 +187,8 @@ impl<'a> Supervisor<'a> {
     fn check(&mut self) {
         self.flush();
         self.notice_stop();
-        let deadlines = Deadlines::new(self.lease, self.arguments.ttl(), self.arguments.kill_after);
+        let deadlines =
+            Deadlines::new(self.lease, self.arguments.ttl_for_margins(), self.arguments.kill_after);
         if deadlines != self.deadlines && self.lost.is_none() {
             self.deadlines = deadlines;
             self.instruct(Instruction::Renew(deadlines));

@@ -13,6 +13,7 @@ fn only_a_listed_refusal_proves_that_nothing_ran() {
         ("upstream failure", NotReady, true),
         ("ERR Connection refused", NotReady, false),
         ("no upstream host", NotReady, false),
+        ("ERR Command is not available: 'CAS'", Unsupported, false),
         ("unsupported command 'CAD'", Unsupported, false),
         ("ERR (ERR_IAM_OTHER) Memorystore IAM authentication backend error.", NotReady, false),
         ("ERR service is not available", NotReady, false),

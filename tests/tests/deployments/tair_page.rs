@@ -22,6 +22,8 @@ for_either_driver!(
 
 pub(crate) const PAGE: &str = include_str!("../../../docs/guide/tair.md");
 
+const TTL: Duration = Duration::from_secs(130);
+
 /// Each stand-in, with its row in the page's tables.
 const INSTANCES: [(Architecture, &str); 4] = [
     (Architecture::Standard, "standard"),
@@ -74,6 +76,21 @@ fn doctor_gives_the_verdicts_of_the_page(driver: &dyn Driver) {
     }
 }
 
+#[test]
+fn doctor_prints_the_ttl_of_the_page_until_it_is_set() {
+    let instance = TairInstance::start(Architecture::Standard, 1);
+    let (line, plain) = ("export TAIRLOCK_TTL=130s", instance.shards[0].servers.primary().url());
+    assert!(PAGE.contains(line));
+    for (url, confirm) in [(instance.url(), "1"), (plain, "degrading:1:60s")] {
+        for ttl in [Duration::from_secs(10), TTL] {
+            let builder = tairlock_sync::Client::builder().url(&url).confirm(setting(confirm));
+            let builder = builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
+            let report = builder.ttl(ttl).build().unwrap().doctor().unwrap().to_string();
+            assert_eq!(report.contains(line), ttl < TTL, "{report}");
+        }
+    }
+}
+
 /// Defines a function under each attribute, and a test that calls them.
 macro_rules! attributes {
     ($name:ident, $crate_:ident, $test:meta, $($async_:ident)?, $($await_:tt)*) => {
@@ -81,10 +98,10 @@ macro_rules! attributes {
             use $crate_::{Client, distributed_lock, optimistic_retry, run_once};
 
             use super::{
-                BackendErrorKind, Confirm, Error, HANG_TIMEOUT, INSTANCES, TairInstance, cell, kind,
+                BackendErrorKind, Confirm, Error, HANG_TIMEOUT, INSTANCES, TTL, TairInstance, cell, kind,
             };
 
-            #[distributed_lock(key = "lock:order:{id}", using = client, ttl = "130s", wait = "140s")]
+            #[distributed_lock(key = "lock:order:{id}", using = client, wait = "140s")]
             $($async_)? fn edit_order(client: &Client, id: u64) -> Result<bool, Error> {
                 Ok(client.inspect(format!("lock:order:{id}"))$($await_)*?.is_some())
             }
@@ -95,7 +112,7 @@ macro_rules! attributes {
                 Ok(*cents)
             }
 
-            #[run_once(key = "label:{id}", using = client, ttl = "130s", wait = "140s")]
+            #[run_once(key = "label:{id}", using = client, wait = "140s")]
             $($async_)? fn print_label(client: &Client, id: u64, call: u64) -> Result<u64, Error> {
                 Ok(call)
             }
@@ -105,7 +122,7 @@ macro_rules! attributes {
                 for (architecture, row) in INSTANCES {
                     let instance = TairInstance::start(architecture, 1);
                     let builder = || {
-                        let builder = Client::builder().url(instance.url());
+                        let builder = Client::builder().url(instance.url()).ttl(TTL);
                         builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT)
                     };
                     let confirmed = builder().confirm(Confirm::replicas(1)).confirm_writes(true);

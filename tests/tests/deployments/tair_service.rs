@@ -38,10 +38,8 @@ async fn deliver(Path(id): Path<u64>) -> Result<(), LockRejection> {
 }
 
 fn routes(client: Client) -> Router {
-    let idempotency = Idempotency::new(client)
-        .ttl(Duration::from_secs(130))
-        .wait(Duration::from_secs(140))
-        .on_incomplete(OnIncomplete::Rerun); // A retry also runs after a crash.
+    let idempotency =
+        Idempotency::new(client).wait(Duration::from_secs(140)).on_incomplete(OnIncomplete::Rerun); // A retry also runs after a crash.
     let layer = IdempotencyLayer::new(idempotency).global_scope();
     Router::new().route("/deliveries/{id}", post(deliver)).layer(layer)
 }
@@ -187,4 +185,22 @@ async fn readiness_tolerates_a_pause_after_a_success_and_never_a_proxy() {
     shard.endpoint.heal();
     instance.change_to(Architecture::Proxy);
     await_readiness(false).await;
+}
+
+#[tokio::test]
+async fn layers_inherit_the_clients_ttl_within_their_limit() {
+    let store = TestStore::new();
+    let client = store.machine_with("test", |it| it.ttl(Duration::from_secs(3_600)));
+    let locking = tairlock_axum::LockLayer::new(client.clone(), |_| Some("lock:stock"));
+    let handler = post(async || std::future::pending::<()>().await);
+    let service = Router::new().route("/deliveries/{id}", handler).route_layer(locking);
+    let service = service.layer(IdempotencyLayer::new(Idempotency::new(client)).global_scope());
+    tokio::spawn(async move { send(&service, 1).await });
+    store.advance(Duration::ZERO).await;
+    let mut ttls = Vec::new();
+    for entry in store.history().iter().filter(|it| it.operation == Operation::Acquire) {
+        let holder = store.client().inspect(entry.key.as_bytes()).await.unwrap().unwrap();
+        ttls.push(holder.remaining().unwrap().as_secs());
+    }
+    assert_eq!(ttls, [3_600, 300]);
 }

@@ -1,6 +1,7 @@
 //! The test kit, `tairlock::testing` and `tairlock_sync::testing`, as tests of users use it. No server is needed.
 
 mod blocking;
+mod client_ttl;
 mod clock;
 mod default_client;
 mod durations;

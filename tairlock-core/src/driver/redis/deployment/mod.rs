@@ -11,7 +11,8 @@ mod tests;
 mod url;
 
 pub use environment::{
-    Environment, is_on, parse_confirm, read_command_set, read_confirm, warn_of_ignored_variables,
+    Environment, is_on, parse_confirm, read_command_set, read_confirm, read_ttl,
+    warn_of_ignored_variables,
 };
 pub use padding::{padding_warnings, prefix_flag_warning};
 use redis::Client;

@@ -167,6 +167,9 @@ fn variables_choose_the_deployment() {
         (&[("URL", "redis-cluster://a"), ("QUORUM", "1")], "names a whole deployment"),
         (&[one, ("CERT", "file")], "only one of TAIRLOCK_CERT and TAIRLOCK_CERT_KEY"),
         (&[one, ("TIMEOUT", "5 s3c")], "TAIRLOCK_TIMEOUT is not a time"),
+        (&[one, ("TTL", "long")], "TAIRLOCK_TTL is not a time"),
+        (&[one, ("TTL", "9s")], "TAIRLOCK_TTL is out of range; choose 10s to 1h"),
+        (&[one, ("TTL", "130000")], "TAIRLOCK_TTL is out of range"),
         (
             &[one, ("PASSWORD_FILE", "s3c/retpw")],
             "the file of TAIRLOCK_PASSWORD_FILE cannot be read",
@@ -175,6 +178,11 @@ fn variables_choose_the_deployment() {
     ] {
         let text = target(variables);
         assert!(text.contains(expected), "{variables:?}: {text}");
+    }
+    for (typed, seconds) in
+        [("130", Some(130)), ("\"130s\"\r", Some(130)), ("1h", Some(3_600)), ("''", None)]
+    {
+        assert_eq!(environment(&[("TTL", typed)]).unwrap().ttl, seconds.map(Duration::from_secs));
     }
     let read = environment(&[("TIMEOUT", "1.5"), ("PREFIX", "a: ")]).unwrap();
     assert_eq!(
