@@ -26,6 +26,33 @@ fn expansion_trips_no_lint() {
 }
 
 #[test]
+fn functions_in_every_edition_compile_with_the_expected_warnings() {
+    for edition in [2018, 2021, 2024] {
+        for (name, source) in
+            [("signatures", include_str!("signatures.rs")), ("bodies", include_str!("bodies.rs"))]
+        {
+            check_beside_others(&format!("{name}-{edition}"), edition, &[], source);
+        }
+    }
+}
+
+/// Bodies had no counters, so their untested code did not show in a coverage report.
+#[test]
+fn branch_under_each_attribute_has_a_coverage_region() {
+    let source = include_str!("coverage.rs");
+    // MIR lists the regions, so the test needs no tools of LLVM.
+    let file = concat!(env!("CARGO_TARGET_TMPDIR"), "/coverage.mir");
+    let flags = ["-Cinstrument-coverage", &format!("--emit=mir={file}")];
+    check_beside_others("coverage", 2024, &flags, source);
+    let mir = fs::read_to_string(file).expect("the MIR");
+    let branches = source.lines().zip(1..).filter(|(line, _)| line.ends_with("// untested"));
+    let (counted, missed): (Vec<_>, Vec<_>) = branches
+        .map(|(_, number)| number)
+        .partition(|number| mir.contains(&format!("=> src/lib.rs:{number}:")));
+    assert_eq!((counted.len(), missed), (10, vec![]));
+}
+
+#[test]
 fn missing_crate_error_names_the_crate() {
     let source = "
         #[tairlock_macros::distributed_lock(key = \"a\")]
@@ -146,6 +173,40 @@ fn check(
     more_lints: &[&str],
     source: &str,
 ) -> Result<String, String> {
+    let cargo = package(name, edition, dependencies, "", source);
+    if !has_clippy() {
+        return diagnostics(&mut cargo("check"));
+    }
+    let lints = ["clippy::pedantic"].into_iter().chain(more_lints.iter().copied());
+    diagnostics(cargo("clippy").arg("--").args(lints.flat_map(|lint| ["-W", lint])))
+}
+
+/// Checks a crate that uses the attributes beside those of other crates, with `flags` for rustc.
+fn check_beside_others(name: &str, edition: u16, flags: &[&str], source: &str) {
+    let dependencies = [
+        ("tairlock", "tairlock", "features = ['tokio', 'macros', 'serde']"),
+        ("tairlock-sync", "tairlock-sync", "features = ['macros', 'serde']"),
+    ];
+    let others = "
+        async-trait = '0.1'
+        futures-util = { version = '0.3', default-features = false, features = ['std'] }
+        tokio = { version = '1', features = ['macros'] }
+        tracing = '0.1'
+    ";
+    let cargo = package(name, edition, &dependencies, others, source);
+    if let Err(output) = diagnostics(cargo("rustc").args(["--profile=check", "--"]).args(flags)) {
+        panic!("{name} does not compile:\n{output}");
+    }
+}
+
+/// Writes a crate outside the workspace, and returns a function that makes cargo's commands for it.
+fn package(
+    name: &str,
+    edition: u16,
+    dependencies: &[(&str, &str, &str)],
+    other_dependencies: &str,
+    source: &str,
+) -> impl Fn(&str) -> Command {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the workspace");
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let lines = dependencies.iter().map(|(name, package, more)| {
@@ -157,7 +218,7 @@ fn check(
     });
     let manifest = format!(
         "[package]\nname = '{name}'\nversion = '0.0.0'\nedition = '{edition}'\n\
-         [workspace]\n[dependencies]\n{}",
+         [workspace]\n[dependencies]\n{}{other_dependencies}",
         lines.collect::<String>()
     );
     fs::create_dir_all(dir.join("src")).expect("a folder for the crate");
@@ -165,20 +226,16 @@ fn check(
     fs::write(dir.join("src/lib.rs"), source).expect("its source");
     // The lock file fixes the versions that the workspace was built with.
     fs::copy(root.join("Cargo.lock"), dir.join("Cargo.lock")).expect("its lock file");
-    let cargo = |arguments: &[&str]| {
+    move |subcommand| {
         let mut command = Command::new(env!("CARGO"));
-        command.current_dir(&dir).args(arguments).args(["--offline", "--quiet"]);
+        command.current_dir(&dir).args([subcommand, "--offline", "--quiet"]);
         command.env("CARGO_TARGET_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).join("crates"));
         command
-    };
-    let output = match has_clippy() {
-        true => {
-            let lints = ["clippy::pedantic"].into_iter().chain(more_lints.iter().copied());
-            cargo(&["clippy"]).arg("--").args(lints.flat_map(|lint| ["-W", lint])).output()
-        }
-        false => cargo(&["check"]).output(),
-    };
-    let output = output.expect("cargo runs");
+    }
+}
+
+fn diagnostics(cargo: &mut Command) -> Result<String, String> {
+    let output = cargo.output().expect("cargo runs");
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     if output.status.success() { Ok(stderr) } else { Err(stderr) }
 }

@@ -10,3 +10,4 @@ pub mod run_once;
 #[cfg(test)]
 mod tests;
 pub mod time;
+pub mod unbound;

@@ -7,6 +7,7 @@ pub(crate) mod attribute_order;
 pub(crate) mod body;
 pub(crate) mod crate_path;
 pub(crate) mod function;
+pub(crate) mod instrument;
 pub(crate) mod key_check;
 pub(crate) mod key_expression;
 pub(crate) mod key_template;

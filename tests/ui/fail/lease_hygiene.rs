@@ -9,7 +9,7 @@ async fn not_asked_for() -> Result<bool, Error> {
 
 #[distributed_lock(key = "a")]
 fn nothing_of_ours() -> Result<(), Error> {
-    let _ = (lock, output);
+    let _ = (tairlock_lock, tairlock_output);
     Ok(())
 }
 

@@ -3,14 +3,20 @@
 //! A stable compiler lets a macro warn only through a lint, so each warning is the use of a deprecated item. `#[allow(deprecated)]`
 //! on the function silences it.
 
-use proc_macro2::{Ident, Span, TokenStream};
+mod early_return;
+mod span_record;
+pub(crate) mod unbound;
+
+use proc_macro2::{Group, Ident, Span, TokenStream};
 use quote::{ToTokens, quote_spanned};
-use syn::{Expr, FnArg, Token, ext::IdentExt, spanned::Spanned};
+use syn::{Block, Expr, FnArg, Stmt, Token, ext::IdentExt, parse::Parser, spanned::Spanned};
 
 use crate::syntax::{
     arguments::{argument_names, mentions},
+    async_body::{BodyKind, returns_future},
     attribute_order::{AttributeGroup, DISTRIBUTED_LOCK, OPTIMISTIC_RETRY, OwnAttribute},
     function::{Body, Function},
+    instrument::is_instrument,
     key_template::{Key, Part},
     option_table::parse_options,
 };
@@ -35,6 +41,12 @@ impl Warnings {
                 warnings.escaped_argument(key, attribute, &arguments);
                 warnings.same_key(key, attribute, above);
             }
+        }
+        if let Ok(function) = syn::parse2::<Function>(item.clone())
+            && let Body::Block(body) = &function.body
+        {
+            warnings.early_return(&function, body, &attributes);
+            warnings.lost_record(&function, body, &attributes);
         }
         warnings
     }
@@ -86,7 +98,7 @@ impl Warnings {
         if attribute.name == DISTRIBUTED_LOCK
             && attribute.get("permits").is_none()
             && above.iter().all(|it| it.name != DISTRIBUTED_LOCK)
-            && above.iter().any(|it| it.name == OPTIMISTIC_RETRY && !it.keys().is_empty())
+            && above.iter().any(Attribute::updates_value)
         {
             let message = "this lock is acquired after the value is read and released before it is written, so it does not \
                            protect the value: put `#[distributed_lock]` above `#[optimistic_retry]`";
@@ -108,6 +120,43 @@ impl Warnings {
                 outer.name
             );
             self.add("same_key_twice", key.span(), &message);
+        }
+    }
+
+    /// Warns about a `return` in front of the async block that ends a plain function.
+    fn early_return(&mut self, function: &Function, body: &Group, attributes: &[Attribute]) {
+        // Such a branch cannot reach a `#[value]`, so it misses nothing of an update.
+        if function.sig.asyncness.is_some()
+            || !returns_future(&function.sig)
+            || attributes.iter().all(Attribute::updates_value)
+        {
+            return;
+        }
+        let message = "the attribute covers only the last async block, so the future that is \
+                       returned here runs unprotected: move this branch into that block";
+        for span in early_return::find(&statements(body)) {
+            self.add("return_before_async_block", span, message);
+        }
+    }
+
+    /// Warns about a field that is meant for a span outside of the lock.
+    fn lost_record(&mut self, function: &Function, body: &Group, attributes: &[Attribute]) {
+        if attributes.iter().all(|it| it.name == OPTIMISTIC_RETRY) {
+            return;
+        }
+        let locked = match (function.sig.asyncness, BodyKind::of(&function.sig, body)) {
+            (None, BodyKind::NestedAsync(nested)) => statements(&nested.block),
+            _ => statements(body),
+        };
+        let remedy = if function.attrs.iter().any(is_instrument) {
+            "put `#[instrument]` above the attributes of tairlock"
+        } else {
+            "pass the caller's span as an argument"
+        };
+        let message =
+            format!("the current span is `tairlock.hold` here, so this field is lost: {remedy}");
+        for span in span_record::find(&locked) {
+            self.add("record_on_lock_span", span, &message);
         }
     }
 
@@ -151,6 +200,10 @@ impl Attribute {
         }
     }
 
+    fn updates_value(&self) -> bool {
+        self.name == OPTIMISTIC_RETRY && !self.keys().is_empty()
+    }
+
     /// Returns whether this attribute certainly cannot use a key that `outer` uses.
     fn collides_with(&self, outer: &Self) -> bool {
         let may_share = outer.name != OPTIMISTIC_RETRY
@@ -158,6 +211,11 @@ impl Attribute {
         let is_conditional = self.get("when").is_some() || outer.get("when").is_some();
         !may_share && !is_conditional && text(self.get("using")) == text(outer.get("using"))
     }
+}
+
+/// Returns the statements of `block`, or none after a syntax error, which rustc reports.
+fn statements(block: &Group) -> Vec<Stmt> {
+    Block::parse_within.parse2(block.stream()).unwrap_or_default()
 }
 
 fn text(tokens: impl ToTokens) -> String {

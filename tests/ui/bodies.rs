@@ -1,0 +1,164 @@
+//! Bodies that compile in every edition. Exactly those with `expect(deprecated)` get a warning.
+#![deny(deprecated, unfulfilled_lint_expectations)]
+#![allow(unused)]
+
+use futures_util::future::BoxFuture;
+use tairlock::{distributed_lock, optimistic_retry, run_once};
+use tracing::{Instrument, Span, info_span, instrument};
+
+type Done = Result<(), tairlock::Error>;
+
+macro_rules! returns_early {
+    ($(#[$($attribute:tt)*])* $name:ident($($parameters:tt)*)) => {
+        $(#[$($attribute)*])*
+        fn $name(is_early: bool, $($parameters)*) -> BoxFuture<'static, Done> {
+            if is_early {
+                return Box::pin(async { Ok(()) });
+            }
+            Box::pin(async move { Ok(()) })
+        }
+    };
+}
+returns_early!(
+    #[expect(deprecated)]
+    #[distributed_lock(key = "k")]
+    before_lock()
+);
+returns_early!(
+    #[expect(deprecated)]
+    #[run_once(key = "k")]
+    before_run()
+);
+returns_early!(
+    #[expect(deprecated)]
+    #[optimistic_retry]
+    before_retry()
+);
+returns_early!(#[optimistic_retry(key = "k")] before_update(#[value] n: &mut u8));
+
+#[distributed_lock(key = "k")]
+fn other_returns() -> BoxFuture<'static, Done> {
+    fn nested() -> u8 {
+        return 1;
+    }
+    let closure = || return 1;
+    let block = async { return 1 };
+    Box::pin(async move { return Ok(()) })
+}
+
+#[tokio::main(flavor = "current_thread")]
+#[distributed_lock(key = "k")]
+async fn return_of_the_runtime() -> Done {
+    Ok(())
+}
+
+macro_rules! records {
+    ($(#[$($attribute:tt)*])* $name:ident) => {
+        mod $name {
+            use super::*;
+
+            $(#[$($attribute)*])*
+            async fn directly() -> Done {
+                tracing::Span::current().record("user", 7);
+                Ok(())
+            }
+
+            $(#[$($attribute)*])*
+            fn by_variable() -> Done {
+                let span = Span::current();
+                span.record("user", 7);
+                Ok(())
+            }
+
+            #[async_trait::async_trait]
+            trait Service {
+                $(#[$($attribute)*])*
+                async fn by_macro() -> Done {
+                    tracing::record_all!(Span::current(), user = 7);
+                    Ok(())
+                }
+            }
+        }
+    };
+}
+records!(
+    #[expect(deprecated)]
+    #[distributed_lock(key = "k")]
+    #[instrument]
+    below_lock
+);
+records!(
+    #[expect(deprecated)]
+    #[run_once(key = "k")]
+    #[instrument]
+    below_run
+);
+records!(
+    #[expect(deprecated)]
+    #[distributed_lock(key = "k")]
+    span_of_caller
+);
+records!(
+    #[instrument]
+    #[distributed_lock(key = "k")]
+    above_lock
+);
+records!(
+    #[instrument(err, ret)]
+    #[run_once(key = "k")]
+    above_run
+);
+records!(
+    #[optimistic_retry]
+    #[instrument]
+    below_retry
+);
+
+#[distributed_lock(key = "k")]
+#[instrument]
+async fn records_on_other_spans(callers: Span) -> Done {
+    let span = Span::current();
+    let span = info_span!(parent: &span, "step");
+    span.record("user", 7);
+    callers.record("user", 7);
+    span.in_scope(|| _ = Span::current().record("user", 7));
+    async { _ = Span::current().record("user", 7) }.instrument(callers).await;
+    let _entered = span.enter();
+    Span::current().record("user", 7);
+    Ok(())
+}
+
+#[distributed_lock(key = "k")]
+fn records_before_the_lock() -> BoxFuture<'static, Done> {
+    Span::current().record("user", 7);
+    Box::pin(async { Ok(()) })
+}
+
+/// actix makes a unit struct of each route, and Diesel of each column. Hygiene does not hide those.
+mod beside_unit_structs {
+    use super::*;
+
+    macro_rules! unit_structs {
+        ($($name:ident)*) => { $(#[allow(non_camel_case_types)] struct $name;)* };
+    }
+    unit_structs!(begun clone copy error key lock once output policy retry_loop update_loop versioned);
+
+    #[derive(Clone)]
+    struct Service;
+
+    impl Service {
+        #[run_once(key = "run", on_cancel = finish_on_clone)]
+        #[distributed_lock(key = "lock")]
+        #[optimistic_retry(key = "value")]
+        async fn stacked(&self, #[value] n: &mut u8) -> Done {
+            Ok(())
+        }
+
+        #[run_once(key = "run")]
+        #[distributed_lock(keys = ["a", "b"])]
+        #[optimistic_retry]
+        fn blocking() -> Done {
+            Ok(())
+        }
+    }
+}
