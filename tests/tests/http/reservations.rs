@@ -8,7 +8,7 @@ use tairlock_tests::{HANG_TIMEOUT, Proxy, Server, proxy::Fault, real_time::wait_
 
 use crate::{
     example_shops::{JSON, Ledger, ONE_MUG, ShopProcess, Statement, checkout_path},
-    http_client::{get, post, try_post},
+    http_client::{Connection, get, post, request, try_post},
     services::{FRAMEWORKS, Framework},
     start_server, with_timeout,
 };
@@ -211,5 +211,24 @@ async fn sweep_alerts_on_a_reservation_that_it_cannot_pay() {
         let shop = world.deploy(Framework::Axum, &[]);
         with_timeout(async { while overdue(&shop).await < Some(1) {} }).await;
         assert!(world.statement.requests().is_empty());
+    }
+}
+
+/// A shop stored such an article under an encoded key, and looked for it under the plain one.
+#[tokio::test(flavor = "multi_thread")]
+async fn article_with_a_colon_or_percent_sign_is_found_under_its_deployed_key() {
+    for framework in FRAMEWORKS {
+        let world = World::new(0, json!({})).await;
+        let shop = world.deploy(framework, &QUIET);
+        for (sku, encoded) in [("mug:red", "mug%3Ared"), ("50%off", "50%25off")] {
+            let path = format!("/stock/{encoded}");
+            let fill = request("PUT", &path, &[JSON], r#"{"left":3}"#);
+            Connection::open(shop.addr).await.send(fill).await.expect("a response");
+            let order = json!({ "sku": sku, "quantity": 1 }).to_string();
+            assert_eq!(post(shop.addr, &checkout_path(7), &[JSON], &order).await.status, 201);
+            assert_eq!(get(shop.addr, &path).await.body, r#"{"left":2}"#);
+            let stock = world.ledger.0.versioned::<Value>(format!("stock:{encoded}")).read().await;
+            assert_eq!(stock.expect("the server answers").expect("a stock").value["left"], 2);
+        }
     }
 }
