@@ -223,7 +223,7 @@ async fn second_capture_is_credited_in_any_order_of_webhooks() {
     world.books().shortfall = 200;
     assert_eq!(world.top_up().await, Some(Outcome::Charged { cents: 300 }));
     for cents in [500, 300, 500] {
-        world.victim.fulfil(USER, ID, Outcome::Charged { cents }).await.unwrap();
+        world.victim.webhook(USER, ID, Outcome::Charged { cents }).await.unwrap();
         assert_eq!((world.top_up().await, world.balance(USER).await), (Some(CHARGED), 500));
     }
 }
@@ -245,8 +245,8 @@ async fn webhooks_beside_a_rerun_credit_once() {
     assert_eq!(world.top_up().await, None);
     world.store.inject(Fault::slow(HOP).always());
     let (one, other, rerun) = tokio::join!(
-        world.victim.fulfil(USER, ID, CHARGED),
-        world.survivor.fulfil(USER, ID, CHARGED),
+        world.victim.webhook(USER, ID, CHARGED),
+        world.survivor.webhook(USER, ID, CHARGED),
         world.top_up()
     );
     one.and(other).unwrap();
@@ -396,7 +396,7 @@ async fn webhook_or_close_replaces_a_decline_with_a_charge() {
         let (user, id) = world.books().metadata.clone();
         for _ in 0..2 {
             let outcome = if has_webhook {
-                world.survivor.fulfil(&user, &id, CHARGED).await
+                world.survivor.webhook(&user, &id, CHARGED).await
             } else {
                 world.survivor.close_manually(USER, ID, Outcome::Declined).await
             };
@@ -450,7 +450,7 @@ async fn alert_has_the_reference_that_the_provider_knows() {
 async fn webhook_of_a_final_failure_declines_without_a_person() {
     let world = World::new(&[Trouble::ServerError { has_charged: false }]);
     assert_eq!(world.top_up().await, None);
-    world.victim.fulfil(USER, ID, Outcome::Declined).await.unwrap();
+    world.victim.webhook(USER, ID, Outcome::Declined).await.unwrap();
     world.sweep_after(ALERT_AGE).await;
     assert!(!world.is_listed().await);
     assert_eq!((world.top_up().await, take_alerts()), (Some(Outcome::Declined), 0));

@@ -73,7 +73,7 @@ async fn pending_order_alerts_until_a_person_returns_its_items() {
     for _ in 0..2 {
         world.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap();
     }
-    world.survivor.fulfil(USER, ID, CHARGED).await.unwrap();
+    world.survivor.webhook(USER, ID, CHARGED).await.unwrap();
     assert!(take_errors().contains("a charge differs from its order"));
     assert_eq!(left_and_charges(&world).await.0, 5);
 }

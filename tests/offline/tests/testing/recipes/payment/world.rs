@@ -166,3 +166,10 @@ impl World {
         is_pending
     }
 }
+
+impl Wallets {
+    /// Does what the tutorial asks of a webhook, which knows only the charge's metadata.
+    async fn webhook(&self, user: &str, id: &str, outcome: Outcome) -> Result<Outcome> {
+        self.fulfil(&self.load(user, id).await?, outcome).await
+    }
+}

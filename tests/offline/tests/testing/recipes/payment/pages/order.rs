@@ -51,7 +51,7 @@ impl Wallets {
         } else {
             self.look_up(&request).await?
         };
-        self.fulfil(&user, &id, outcome).await
+        self.fulfil(&request, outcome).await
     }
 }
 
@@ -88,8 +88,8 @@ impl Wallets {
 }
 
 impl Wallets {
-    async fn fulfil(&self, user: &str, id: &str, outcome: Outcome) -> Result<Outcome> {
-        let request = self.load(user, id).await?;
+    async fn fulfil(&self, request: &Request, outcome: Outcome) -> Result<Outcome> {
+        let Terms { user, id, .. } = &request.terms;
         let is_sold = self.sell_or_return(&request.terms, &request.reference, outcome).await?;
         if let Outcome::Charged { cents } = outcome
             && (!is_sold || cents != request.terms.cents)

@@ -169,7 +169,7 @@ impl Wallets {
             Err(error) if stated == Outcome::Declined => bail!("a decline needs a search: {error}"),
             _ => stated,
         };
-        self.fulfil(user, id, outcome).await?;
+        self.fulfil(&request, outcome).await?;
         self.pay_or_alert(user, id).await
     }
 }

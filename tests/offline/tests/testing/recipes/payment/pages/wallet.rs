@@ -21,9 +21,9 @@ enum Outcome {
 }
 
 impl Wallets {
-    async fn fulfil(&self, user: &str, id: &str, outcome: Outcome) -> Result<Outcome> {
+    async fn fulfil(&self, request: &Request, outcome: Outcome) -> Result<Outcome> {
+        let Terms { user, id, .. } = &request.terms;
         if let Outcome::Charged { cents } = outcome {
-            let request = self.load(user, id).await?;
             if cents != request.terms.cents {
                 tracing::error!(user, id, cents, "a charge differs from its request");
             }

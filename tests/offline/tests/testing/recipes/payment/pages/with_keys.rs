@@ -25,6 +25,6 @@ impl Wallets {
         } else {
             self.look_up(&request).await?
         };
-        self.fulfil(&user, &id, outcome).await
+        self.fulfil(&request, outcome).await
     }
 }
