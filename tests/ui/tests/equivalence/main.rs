@@ -100,6 +100,7 @@ async fn run(function: &Function, end: End) -> Vec<Event> {
         log(Event::Returned(format!("{:?}", result.ok())));
     }
     // The paused clock advances only when every task is idle, so a detached body has ended by then.
+    #[expect(clippy::disallowed_methods, reason = "no event tells that no further drop follows")]
     tokio::time::sleep(Duration::from_millis(1)).await;
     take_log()
 }
