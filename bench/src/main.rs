@@ -41,6 +41,10 @@ struct Arguments {
     /// Writes the Markdown, the same figures as JSON, and charts into this folder.
     #[arg(long, value_name = "FOLDER")]
     save: Option<PathBuf>,
+    /// Replaces the measured scenarios among the results in this folder, and keeps the others.
+    #[arg(long, value_name = "FOLDER", requires = "only")]
+    #[arg(conflicts_with_all = ["save", "instructions"])]
+    amend: Option<PathBuf>,
     /// Also measures this git revision of tairlock, such as the last release.
     #[arg(long, value_name = "REVISION", conflicts_with = "instructions")]
     beside: Option<String>,
@@ -103,6 +107,9 @@ fn main() -> Result<()> {
     let is_empty = report.comparisons.is_empty() && report.held.is_empty();
     ensure!(!is_empty, "no scenario matches; BENCHMARKS.md leads to their titles and subjects");
     print!("{report}");
+    if let Some(folder) = &arguments.amend {
+        return report.amend(folder)?.save(folder);
+    }
     arguments.save.map_or(Ok(()), |folder| report.save(&folder))
 }
 

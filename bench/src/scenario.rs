@@ -75,6 +75,13 @@ fn own_keys(title: impl Into<String>, callers: usize, subjects: &[Subject]) -> S
     }
 }
 
+/// Returns the scenario of a single caller on the server's core.
+///
+/// With two cores, its rate would vary threefold with the core that the kernel chooses for it.
+fn alone(title: impl Into<String>, subjects: &[Subject]) -> Scenario {
+    Scenario { placement: Placement::OneCore, ..own_keys(title, 1, subjects) }
+}
+
 /// Returns the scenario of clients with a caller each, which all use one key.
 fn one_key(title: impl Into<String>, clients: usize, subjects: &[Subject]) -> Scenario {
     Scenario { clients, is_contended: true, ..own_keys(title, clients, subjects) }
@@ -96,22 +103,22 @@ fn free_locks() -> Vec<Scenario> {
     let blocking = [BareBlocking, TairlockSync, Redlock];
     let native = |server, command| Scenario {
         server,
-        ..own_keys(format!("A task alone, with {command}"), 1, &[Bare, Tairlock])
+        ..alone(format!("A task alone, with {command}"), &[Bare, Tairlock])
     };
     let tasks = |place: &str, subjects: &[Subject]| {
         own_keys(format!("64 tasks with a key each, {place}"), 64, subjects)
     };
     let round_trip = Duration::from_micros(500);
     vec![
-        Scenario { chart: Some("alone"), ..own_keys("A task alone, with scripts", 1, &all) },
+        Scenario { chart: Some("alone"), ..alone("A task alone, with scripts", &all) },
         native(Kind::Redis8, "DELEX"),
         native(Kind::Valkey, "DELIFEQ"),
         native(Kind::TairString, "CAD"),
         Scenario {
             server: Kind::Tls,
-            ..own_keys("A task alone, with TLS", 1, &[Bare, Tairlock, Rslock])
+            ..alone("A task alone, with TLS", &[Bare, Tairlock, Rslock])
         },
-        own_keys("A thread alone", 1, &blocking),
+        alone("A thread alone", &blocking),
         Scenario {
             round_trip,
             ..own_keys("A task at a round trip of 0.5 ms", 1, &[Bare, Tairlock, Rslock])
@@ -162,7 +169,10 @@ fn busy_locks() -> Vec<Scenario> {
             section,
             ..one_key("The same two clients without notifications", 2, &[Blpop, Polling])
         },
-        Scenario { chart: Some("contention"), ..one_key("32 clients in a loop", 32, &scripted) },
+        Scenario {
+            chart: Some("contention"),
+            ..one_key("32 clients in a loop on one lock", 32, &scripted)
+        },
         Scenario { clients: 1, ..one_key("32 tasks of one client in a loop", 32, &tasks) },
     ];
     services.into_iter().chain(loops).collect()
@@ -172,7 +182,7 @@ fn several_holders() -> Vec<Scenario> {
     let readers = [ScriptPair, Tairlock, Rlock, Distkit];
     let mixed = |call: usize| if call.is_multiple_of(10) { Mode::Write } else { Mode::Read };
     vec![
-        Scenario { mode: |_| Mode::Read, ..own_keys("A reader alone", 1, &readers) },
+        Scenario { mode: |_| Mode::Read, ..alone("A reader alone", &readers) },
         Scenario { mode: |_| Mode::Read, ..one_key("32 readers", 32, &readers) },
         Scenario {
             mode: mixed,

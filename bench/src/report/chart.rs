@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 use plotters::prelude::*;
 
-use super::{Comparison, Row, count, time};
+use super::{Comparison, Role, Row, count, time};
 
 /// A heading, its figure, and the figure as text.
 type Panel = (&'static str, fn(&Row) -> f64, fn(f64) -> String);
@@ -29,8 +29,9 @@ const LONGEST_BAR: f64 = 145.0;
 const ROW: i32 = 28;
 
 pub(super) fn draw(file: &Path, comparison: &Comparison) -> Result<()> {
-    let rows = || comparison.rows.iter().zip((TOP..).step_by(ROW as usize));
-    let height = TOP + ROW * i32::try_from(comparison.rows.len())? + 12;
+    let shown = shown_rows(&comparison.rows);
+    let rows = || shown.iter().copied().zip((TOP..).step_by(ROW as usize));
+    let height = TOP + ROW * i32::try_from(shown.len())? + 12;
     let size = ((LEFT + 3 * PANEL).try_into()?, height.try_into()?);
     let area = SVGBackend::new(file, size).into_drawing_area();
     area.fill(&WHITE)?;
@@ -44,13 +45,26 @@ pub(super) fn draw(file: &Path, comparison: &Comparison) -> Result<()> {
     let panels = if comparison.callers == 1 { ALONE } else { TOGETHER };
     for ((heading, figure, text), x) in panels.into_iter().zip((LEFT..).step_by(PANEL as usize)) {
         write(heading, (x, TOP - 24), 15)?;
-        let most = comparison.rows.iter().map(figure).fold(f64::MIN_POSITIVE, f64::max);
+        let most = shown.iter().copied().map(figure).fold(f64::MIN_POSITIVE, f64::max);
         for (row, y) in rows() {
             let end = x + (figure(row) / most * LONGEST_BAR).ceil() as i32;
-            let colour = if row.is_own { RGBColor(56, 108, 176) } else { RGBColor(190, 197, 205) };
+            let colour = if row.role == Role::Own {
+                RGBColor(56, 108, 176)
+            } else {
+                RGBColor(190, 197, 205)
+            };
             area.draw(&Rectangle::new([(x, y), (end, y + 18)], colour.filled()))?;
             write(&text(figure(row)), (end + 6, y + 4), 15)?;
         }
     }
     Ok(area.present()?)
+}
+
+/// Returns tairlock and its alternatives: other libraries, or the baselines if there are none.
+///
+/// A chart has no legend, so a reader would take a baseline among libraries for one of them.
+fn shown_rows(rows: &[Row]) -> Vec<&Row> {
+    let has_libraries = rows.iter().any(|row| row.role == Role::OtherLibrary);
+    let alternative = if has_libraries { Role::OtherLibrary } else { Role::Baseline };
+    rows.iter().filter(|row| [Role::Own, alternative].contains(&row.role)).collect()
 }

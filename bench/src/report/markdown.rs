@@ -2,18 +2,21 @@
 
 use std::fmt::{Display, Formatter, Result};
 
-use super::{Comparison, Ratio, Report, Row, count, time};
+use super::{Comparison, Origin, Ratio, Report, Role, Row, count, time};
 use crate::held::{self, Held};
 
 type Column<T> = (&'static str, fn(&T) -> String);
 
-const SPEED: [Column<Row>; 5] = [
-    ("", |row| if row.is_own { format!("**{}**", row.subject) } else { row.subject.clone() }),
-    ("calls/s", |row| count(row.per_second)),
-    ("ratio", |row| row.ratio.text()),
-    ("p50", |row| time(row.p50)),
-    ("p99", |row| time(row.p99)),
-];
+const SPEED: [Column<Row>; 5] =
+    [
+        ("", |row| {
+            if row.role == Role::Own { format!("**{}**", row.subject) } else { row.subject.clone() }
+        }),
+        ("calls/s", |row| count(row.per_second)),
+        ("ratio", |row| row.ratio.text()),
+        ("p50", |row| time(row.p50)),
+        ("p99", |row| time(row.p99)),
+    ];
 const GAIN: Column<Row> = ("gain", |row| row.gain.as_ref().map(Ratio::text).unwrap_or_default());
 const SHARES: [Column<Row>; 2] =
     [("longest", |row| time(row.longest)), ("fairness", |row| format!("{:.2}", row.fairness))];
@@ -41,7 +44,7 @@ impl Display for Report {
         writeln!(
             f,
             "# Benchmark results\n\n`{}` wrote this page with revision {}, on {}.",
-            self.command, self.revision, self.machine
+            self.origin.command, self.origin.revision, self.origin.machine
         )?;
         if f.alternate() {
             let page = "[The benchmark's page](../../bench/README.md)";
@@ -59,8 +62,11 @@ impl Display for Report {
 impl Display for Comparison {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         writeln!(f, "\n## {}\n", self.title)?;
-        if let Some(name) = self.chart.filter(|_| f.alternate()) {
+        if let Some(name) = self.chart.as_ref().filter(|_| f.alternate()) {
             writeln!(f, "![The figures of the next table as bars]({name}.svg)\n")?;
+        }
+        if let Some(Origin { command, machine, revision }) = &self.origin {
+            writeln!(f, "`{command}` wrote this table with revision {revision}, on {machine}.")?;
         }
         writeln!(f, "{}.\n", self.server)?;
         let mut columns = SPEED.to_vec();

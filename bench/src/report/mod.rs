@@ -5,40 +5,46 @@ mod markdown;
 
 use std::{env, fs, path::Path, thread};
 
-use anyhow::Result;
-use serde::Serialize;
+use anyhow::{Result, ensure};
+use serde::{Deserialize, Serialize};
 
 use crate::{held::Held, process::Build, round::Round, scenario::Scenario, subjects::Subject};
 
 /// The figures of a run.
-#[derive(Serialize)]
+#[derive(Deserialize, Serialize)]
 pub(crate) struct Report {
-    command: String,
-    machine: String,
-    revision: String,
+    #[serde(flatten)]
+    origin: Origin,
     pub(crate) comparisons: Vec<Comparison>,
     pub(crate) held: Vec<Held>,
 }
 
+/// How and where figures were measured.
+#[derive(Clone, Deserialize, Serialize)]
+struct Origin {
+    command: String,
+    machine: String,
+    revision: String,
+}
+
 /// The figures of a scenario.
-#[derive(Serialize)]
+#[derive(Deserialize, Serialize)]
 pub(crate) struct Comparison {
     title: String,
     server: String,
     callers: usize,
-    #[serde(skip)]
     is_crowd: bool,
-    chart: Option<&'static str>,
+    chart: Option<String>,
+    /// The run that has measured it, if that is not the run of its report.
+    origin: Option<Origin>,
     rows: Vec<Row>,
 }
 
 /// The figures of a subject: medians of its rounds, except for `longest`. Times are in seconds.
-#[derive(Serialize)]
+#[derive(Deserialize, Serialize)]
 struct Row {
     subject: String,
-    /// Whether it is tairlock as it is in the work tree.
-    #[serde(skip)]
-    is_own: bool,
+    role: Role,
     per_second: f64,
     /// The rate, divided by that of the first subject in the same round.
     ratio: Ratio,
@@ -58,6 +64,27 @@ struct Row {
     scripts: f64,
 }
 
+#[derive(Clone, Copy, Deserialize, PartialEq, Serialize)]
+enum Role {
+    /// tairlock as it is in the work tree.
+    Own,
+    OtherRevision,
+    OtherLibrary,
+    Baseline,
+}
+
+impl Role {
+    fn of(subject: Subject) -> Self {
+        if subject.is_own() {
+            Self::Own
+        } else if subject.is_other_library() {
+            Self::OtherLibrary
+        } else {
+            Self::Baseline
+        }
+    }
+}
+
 /// The rounds of a subject, and those of the same subject in another revision.
 pub(crate) struct Measured {
     pub(crate) subject: Subject,
@@ -66,7 +93,7 @@ pub(crate) struct Measured {
 }
 
 /// The ratios of two rates, round by round.
-#[derive(Serialize)]
+#[derive(Deserialize, Serialize)]
 struct Ratio {
     median: f64,
     lowest: f64,
@@ -92,13 +119,26 @@ impl Report {
         let model = cpus.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
         let model = model.map_or(env::consts::ARCH, |(_, name)| name);
         let words: Vec<_> = ["bench/run".into()].into_iter().chain(env::args().skip(1)).collect();
-        Ok(Self {
+        let origin = Origin {
             command: words.join(" "),
             revision: revision().unwrap_or_else(|| "unknown".into()),
             machine: format!("{} cores of {model}", thread::available_parallelism()?),
-            comparisons: Vec::new(),
-            held: Vec::new(),
-        })
+        };
+        Ok(Self { origin, comparisons: Vec::new(), held: Vec::new() })
+    }
+
+    /// Returns the report in `folder`, with this run's scenarios in place of its own.
+    pub(crate) fn amend(self, folder: &Path) -> Result<Self> {
+        let mut saved: Self = serde_json::from_slice(&fs::read(folder.join("results.json"))?)?;
+        ensure!(self.held.is_empty(), "held leases cannot be amended; use --save");
+        for mut comparison in self.comparisons {
+            comparison.origin = Some(self.origin.clone());
+            match saved.comparisons.iter_mut().find(|old| old.title == comparison.title) {
+                Some(old) => *old = comparison,
+                None => saved.comparisons.push(comparison),
+            }
+        }
+        Ok(saved)
     }
 
     pub(crate) fn save(&self, folder: &Path) -> Result<()> {
@@ -106,7 +146,7 @@ impl Report {
         fs::write(folder.join("results.md"), format!("{self:#}"))?;
         fs::write(folder.join("results.json"), serde_json::to_string(self)? + "\n")?;
         for comparison in &self.comparisons {
-            if let Some(name) = comparison.chart {
+            if let Some(name) = &comparison.chart {
                 chart::draw(&folder.join(format!("{name}.svg")), comparison)?;
             }
         }
@@ -124,21 +164,24 @@ impl Comparison {
         let (base, mut rows) = (&measured[0].rounds, Vec::new());
         for Measured { subject, rounds, beside } in measured {
             let build = build.filter(|_| !beside.is_empty());
-            let (is_own, gain) = (subject.is_own(), build.map(|_| Ratio::new(rounds, beside)));
-            rows.push(Row { is_own, gain, ..Row::new(subject.name().into(), rounds, base) });
-            rows.extend(build.map(|build| Row::new(build.name_of(*subject), beside, base)));
+            let gain = build.map(|_| Ratio::new(rounds, beside));
+            let row = Row::new(subject.name().into(), Role::of(*subject), rounds, base);
+            rows.push(Row { gain, ..row });
+            let other = build.map(|build| build.name_of(*subject));
+            rows.extend(other.map(|name| Row::new(name, Role::OtherRevision, beside, base)));
         }
         let &Scenario { callers, is_crowd, chart, .. } = scenario;
-        Self { title: scenario.title.clone(), server, callers, is_crowd, chart, rows }
+        let (title, chart) = (scenario.title.clone(), chart.map(String::from));
+        Self { title, server, callers, is_crowd, chart, origin: None, rows }
     }
 }
 
 impl Row {
-    fn new(subject: String, rounds: &[Round], base: &[Round]) -> Self {
+    fn new(subject: String, role: Role, rounds: &[Round], base: &[Round]) -> Self {
         let median = |of: fn(&Round) -> f64| percentile(&sorted(rounds.iter().map(of)), 50);
         Self {
             subject,
-            is_own: false,
+            role,
             per_second: median(|round| round.per_second),
             ratio: Ratio::new(rounds, base),
             gain: None,

@@ -107,6 +107,13 @@ impl Subject {
         self.name().starts_with("tairlock")
     }
 
+    pub(crate) const fn is_other_library(self) -> bool {
+        matches!(
+            self,
+            Self::Rslock | Self::Rlock | Self::Redlock | Self::AsyncRedisLock | Self::Distkit
+        )
+    }
+
     /// Returns whether each caller needs a thread.
     pub(crate) const fn is_blocking(self) -> bool {
         matches!(self, Self::BareBlocking | Self::TairlockSync | Self::Redlock)

@@ -80,8 +80,8 @@ impl<'a> Chart<'a> {
 
         let (sold, lost) = (row.sold() as f64, row.lost(items).max(0) as f64);
         let label = match row.lost(items) {
-            0 => format!("{}, no update lost", grouped(row.sold())),
-            lost => format!("{}, {} updates lost", grouped(row.sold()), grouped_signed(lost)),
+            0 => format!("{} (no update lost)", grouped(row.sold())),
+            lost => format!("{} ({} updates lost)", grouped(row.sold()), grouped_signed(lost)),
         };
         self.text(&label, (orders, y + 22), 14, INK, FontStyle::Normal)?;
         self.bar(orders, y, 0.0..1.0, TRACK)?;
