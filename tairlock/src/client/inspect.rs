@@ -72,8 +72,8 @@ impl Client {
 
     /// Returns the number of clients that wait in the server's queue for the lock `key`.
     ///
-    /// The callers of one client wait for a plain lock as one. Those that want permits count singly, but beyond a client's first
-    /// eight only briefly. A client that died can count until the next release. A caller with `fair(false)` or a
+    /// The callers of one client wait for a plain lock as one. Those that want permits count singly.
+    /// A client that died can count until the next release. A caller with `fair(false)` or a
     /// `poll_interval` never counts.
     ///
     /// ```
