@@ -21,9 +21,10 @@ pub struct Args {
     /// with which payments go on after the loss of a server.
     #[arg(long, env = "SHOP_CONFIRM")]
     confirm: Option<u32>,
-    /// The TTL of every lock, in seconds. A failover must end within two thirds of it.
-    #[arg(long, env = "SHOP_TTL", default_value_t = 30)]
-    ttl: u64,
+    /// The TTL of every lock, in seconds. A failover must end within two thirds of it. The
+    /// default is `TAIRLOCK_TTL`, or else 30.
+    #[arg(long, env = "SHOP_TTL")]
+    ttl: Option<u64>,
     /// How long work in progress may take after SIGTERM, in seconds.
     #[arg(long, env = "SHOP_GRACE", default_value_t = 20)]
     grace: u64,
@@ -51,6 +52,7 @@ impl Args {
             Some(replicas) => Client::builder().confirm(Confirm::replicas(replicas)),
             None => Client::builder(),
         };
+        let builder = builder.ttl(Duration::from_secs(30));
         let builder = match &self.url {
             Some(url) => builder.url(url),
             None if env::var_os("TAIRLOCK_URL").is_some() => builder.env(),
@@ -79,8 +81,8 @@ impl Args {
 
     /// The TTL of every lock.
     #[must_use]
-    pub const fn ttl(&self) -> Duration {
-        Duration::from_secs(self.ttl)
+    pub fn ttl(&self, client: &Client) -> Duration {
+        self.ttl.map_or(client.ttl(), Duration::from_secs)
     }
 
     /// How long work in progress may take after SIGTERM.
