@@ -3,8 +3,8 @@
 //! The blocks in `tutorial/` form one project, which `tests/packages` builds, tests and deploys.
 //! A block that is marked `rs` is an excerpt of a test, with which `cargo tidy` compares it.
 
-// Readers copy these blocks, and rustdoc hides this warning by default.
-#![doc(test(attr(allow(unused), deny(unused_must_use))))]
+// Readers copy these blocks, and rustdoc hides these warnings by default.
+#![doc(test(attr(allow(unused), deny(deprecated, unused_must_use))))]
 
 #[doc = include_str!("../README.md")]
 mod readme {}
