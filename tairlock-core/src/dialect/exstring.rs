@@ -20,11 +20,16 @@ static PUT: LuaScript = lua_script!("exstring_expiry.lua", "exstring_put.lua");
 static REMOVE: LuaScript = lua_script!("value_base.lua", "exstring_remove.lua");
 static ABSENT: LuaScript = lua_script!("exstring_absent.lua");
 
-/// Asks whether the server lacks TairStrings. Only its clear answer causes a fall-back.
+/// Asks whether the server lacks TairStrings. Any response means that the script has run, and has
+/// not found that.
 pub(super) static IS_ABSENT: ScriptEncoding =
     script_encoding!(|params, form| ABSENT.command(form, &[&params.key]), |_, reply| {
         let error = BackendError::new(BackendErrorKind::Unsupported, "no TairString was served");
-        if let Reply::Int(1) = reply { Decoded::Unsupported(error) } else { Decoded::Error(error) }
+        match reply {
+            Reply::Int(1) => Decoded::Unsupported(error),
+            Reply::Int(_) => Decoded::Response(Response::KeyMissing),
+            _ => Decoded::Error(error),
+        }
     });
 
 /// The actions that need more than one command.

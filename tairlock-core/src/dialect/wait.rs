@@ -106,6 +106,19 @@ pub fn parse_acks(replies: &[Reply]) -> Option<u32> {
     u32::try_from(*acked).ok()
 }
 
+/// Returns two waits that usually show at once that `WAIT` counts replicas: the first makes a
+/// replica report, and the second counts it.
+#[must_use]
+pub fn quick_wait_check() -> Batch {
+    [1, 0].map(|count| wait_for(count, Duration::ZERO)).concat()
+}
+
+/// Returns whether a reply to [`quick_wait_check`] is another number than it has asked for.
+#[must_use]
+pub const fn rules_out_echo(replies: &[Reply]) -> bool {
+    matches!(replies, [Reply::Int(0 | 2..), _] | [_, Reply::Int(1..)])
+}
+
 /// Returns the operation that shows whether `WAIT` counts replicas. It blocks for all of `timeout`.
 #[must_use]
 pub fn wait_check(timeout: Duration) -> Op {

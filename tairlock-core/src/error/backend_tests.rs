@@ -14,6 +14,7 @@ fn only_a_listed_refusal_proves_that_nothing_ran() {
         ("ERR Connection refused", NotReady, false),
         ("no upstream host", NotReady, false),
         ("ERR Command is not available: 'CAS'", Unsupported, false),
+        ("ERR command is not available during the switchover", Server, true),
         ("unsupported command 'CAD'", Unsupported, false),
         ("ERR (ERR_IAM_OTHER) Memorystore IAM authentication backend error.", NotReady, false),
         ("ERR service is not available", NotReady, false),

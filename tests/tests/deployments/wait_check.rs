@@ -5,6 +5,7 @@ use std::task::Waker;
 use tairlock::{BackendErrorKind, CommandSet, Confirm, Error};
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
+    deployment::Replicated,
     driver::{Config, Driver, LockOptions, OnceOptions, Part, TestClient, TokioDriver},
     proxy::Fault,
     tair_instance::{Architecture, TairInstance},
@@ -23,10 +24,12 @@ for_either_driver!(
     added_proxy_stops_locks_until_it_is_removed,
     inconclusive_check_confirms_nothing_and_is_retried,
     only_a_connection_without_evidence_checks_and_only_once,
+    quiet_server_needs_no_wait_for_its_tick,
     user_of_waitaof_needs_no_wait,
     demoted_node_still_redirects_an_unchecked_connection,
 );
 
+const QUICK_CHECK: &str = "WAIT 1 1";
 const CHECK: &str = "WAIT 1000";
 const ONE: Confirm = Confirm::replicas(1);
 
@@ -49,6 +52,14 @@ fn assert_echo<T>(outcome: Result<T, Error>) {
     );
     assert!(!error.backend_error().expect("a cause").is_ambiguous());
     assert_eq!(kind::<()>(Err(error)), BackendErrorKind::Unsupported);
+}
+
+/// Returns servers on which only the last check decides.
+fn without_quick_evidence() -> Relayed {
+    let it = Relayed::start();
+    it.proxy.answer(QUICK_CHECK, b":1\r\n");
+    it.proxy.answer("WAIT 0", b":0\r\n");
+    it
 }
 
 fn keys(server: &Server) -> Vec<String> {
@@ -117,7 +128,7 @@ fn added_proxy_stops_locks_until_it_is_removed(driver: &dyn Driver) {
 
 fn inconclusive_check_confirms_nothing_and_is_retried(driver: &dyn Driver) {
     let answer = |text: &str| Fault::Answer(format!("-{text}\r\n").into());
-    let it = Relayed::start();
+    let it = without_quick_evidence();
     for fault in [answer("ERR purple teapot"), answer("LOADING"), Fault::SwallowAndCut] {
         let client = client(driver, it.proxy.url(), CommandSet::Tair);
         it.proxy.clear();
@@ -126,7 +137,8 @@ fn inconclusive_check_confirms_nothing_and_is_retried(driver: &dyn Driver) {
         assert!(!error.backend_error().expect("a cause").is_ambiguous(), "{error}");
         assert_eq!(it.proxy.count("SET k"), 0);
 
-        it.proxy.heal();
+        it.proxy.allow(CHECK);
+        it.proxy.once(QUICK_CHECK, fault.clone());
         (0..3).for_each(|_| it.proxy.once(CHECK, fault.clone()));
         _ = take(&*client, &lock()).release().expect("a release");
 
@@ -138,7 +150,7 @@ fn inconclusive_check_confirms_nothing_and_is_retried(driver: &dyn Driver) {
 
 #[test]
 fn call_that_is_cancelled_during_the_check_sends_no_grant() {
-    let it = Relayed::start();
+    let it = without_quick_evidence();
     let driver = TokioDriver::default();
     let client = client(&driver, it.proxy.url(), CommandSet::Tair);
     // This leaves one confirming connection, which is open and unchecked.
@@ -147,7 +159,7 @@ fn call_that_is_cancelled_during_the_check_sends_no_grant() {
     it.proxy.refuse(true);
     it.proxy.hold();
     let call = client.poll_acquire_once(&lock(), Waker::noop());
-    assert!(it.proxy.wait_for(CHECK, 2, HANG_TIMEOUT));
+    assert!(it.proxy.wait_for(QUICK_CHECK, 2, HANG_TIMEOUT));
     drop(call);
     it.proxy.release();
     client.check_health(HANG_TIMEOUT).expect("a later call on that connection");
@@ -155,16 +167,26 @@ fn call_that_is_cancelled_during_the_check_sends_no_grant() {
 }
 
 fn only_a_connection_without_evidence_checks_and_only_once(driver: &dyn Driver) {
-    let it = Relayed::start();
-    // Otherwise the probe of the detection may be the evidence.
-    it.proxy.answer("WAIT 0", b":0\r\n");
+    let it = without_quick_evidence();
     for (set, checks) in [(CommandSet::Detect, 0), (CommandSet::Tair, 1), (CommandSet::Scripts, 1)]
     {
         it.proxy.clear();
         let client = client(driver, it.proxy.url(), set);
         (0..3).for_each(|_| _ = take(&*client, &lock()).release());
-        assert_eq!(it.proxy.count(CHECK), checks, "{set:?}");
+        assert_eq!([QUICK_CHECK, CHECK].map(|words| it.proxy.count(words)), [checks; 2], "{set:?}");
     }
+}
+
+fn quiet_server_needs_no_wait_for_its_tick(driver: &dyn Driver) {
+    // A primary's own pings are writes too, and one may fall between the two waits.
+    let quiet = || Server::redis7().config(["repl-ping-replica-period", "600"]);
+    let servers = Replicated::start(quiet, 1).expect("servers");
+    let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
+    for _ in 0..5 {
+        let client = client(driver, proxy.url(), CommandSet::Scripts);
+        _ = take(&*client, &lock()).release();
+    }
+    assert_eq!((proxy.count(QUICK_CHECK), proxy.count(CHECK)), (5, 0));
 }
 
 fn user_of_waitaof_needs_no_wait(driver: &dyn Driver) {

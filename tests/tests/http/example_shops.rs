@@ -171,3 +171,23 @@ impl Ledger {
 pub(crate) fn checkout_path(order: u64) -> String {
     format!("/orders/{order}/checkout")
 }
+
+#[test]
+fn shop_without_its_own_ttl_takes_that_of_the_client() {
+    let inherited = ("TAIRLOCK_TTL", "130s");
+    for (framework, ttls, millis) in [
+        (Framework::Axum, &[][..], "30000"),
+        (Framework::Axum, &[inherited], "130000"),
+        (Framework::Actix, &[inherited], "130000"),
+        (Framework::Actix, &[inherited, SHORT_TTL], "5000"),
+    ] {
+        let server = crate::start_server();
+        let proxy = tairlock_tests::Proxy::start(server.addr()).expect("a proxy");
+        let url = proxy.url();
+        let variables = [ttls, &[("TAIRLOCK_URL", &url), ("SHOP_REPORT_EVERY", "1")]].concat();
+        let _shop = framework.start_program(&["--listen", "127.0.0.1:0"], &variables);
+        assert!(proxy.wait_for("SET report", 1, HANG_TIMEOUT));
+        let grant = proxy.texts().into_iter().find(|it| it.starts_with("SET report ")).unwrap();
+        assert!(grant.split(' ').any(|word| word == millis), "{ttls:?}: {grant}");
+    }
+}

@@ -16,6 +16,7 @@ use crate::{HANG_TIMEOUT, for_each_driver, patient_client_at, take};
 for_each_driver!(
     everything_works_whatever_the_words_are,
     scripts_replace_commands_that_only_a_proxy_refuses,
+    user_without_scripts_keeps_the_commands,
     release_of_a_lost_lock_comes_to_an_end,
     brief_error_stores_no_hash_on_tair,
     executed_write_with_an_unknown_reply_is_not_repeated,
@@ -64,6 +65,25 @@ fn scripts_replace_commands_that_only_a_proxy_refuses(driver: &dyn Driver) {
     let hosted = Hosted::start(tair(Server::redis7()), TEAPOT);
     use_everything(&*patient_client_at(driver, hosted.url()));
     assert_eq!(type_of(hosted.primary(), "run:tairlock:once"), "exstrtype");
+
+    for command in ["CAS", "CAD", "EXCAS", "EXCAD"] {
+        let proxy = Proxy::start(hosted.primary().addr()).expect("a proxy");
+        let client = patient_client_at(driver, proxy.url());
+        proxy.answer(command, b"-ERR this command was switched off\r\n");
+        use_everything(&*client);
+    }
+}
+
+fn user_without_scripts_keeps_the_commands(driver: &dyn Driver) {
+    let server = tair(Server::redis7()).user("app on >pw ~* +@all -@scripting");
+    let server = server.start().expect("a server");
+    let value = ValueOptions::new("v");
+    let version = patient_client_at(driver, server.url()).value(&value).create(b"1").unwrap();
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    (0..2).for_each(|_| proxy.once("EXCAS", Fault::Answer(BRIEF.into())));
+    let client = patient_client_at(driver, format!("redis://app:pw@{}", proxy.addr()));
+    client.value(&value).compare_and_set(b"2", version).expect("the second attempt");
+    assert_eq!(take(&*client, &LockOptions::new("k")).release().unwrap(), ReleaseOutcome::Released);
 }
 
 /// The script finds no key, and the command before it might have been the reason, each time.

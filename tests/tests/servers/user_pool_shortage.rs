@@ -135,7 +135,10 @@ fn idle_connection_is_kept_only_while_the_pool_is_in_use() {
     let (client, kept) = (rig.client(Client::builder()), rig.pool.get().expect("a connection"));
     #[expect(clippy::disallowed_methods, reason = "no event marks the end of the idle timeout")]
     std::thread::sleep(TIMEOUT);
+    // Nothing could replace it, so no check may close it.
+    rig.proxy.always("PING", Fault::Swallow);
     lock_once(&client, "idle").expect("a free lock");
+    rig.proxy.heal();
 
     drop(kept);
     rig.proxy.silence("SET idle");
