@@ -192,6 +192,29 @@ async fn skipped(_: Secret, _: u8) -> Output {
     Ok(0)
 }
 
+macro_rules! instrumented {
+    ($name:ident, $option:meta) => {
+        #[distributed_lock(key = "k")]
+        #[instrument($option)]
+        async fn $name(_: Secret, id: u8) -> Output {
+            Ok(id)
+        }
+    };
+}
+instrumented!(skips_named, skip(id));
+instrumented!(skips_unnamed, skip(_0));
+
+// Like that of await-tree, this `instrument` rejects the options of tracing.
+mod other_instrument {
+    use tokio::main as instrument;
+
+    #[tairlock::distributed_lock(key = "k")]
+    #[instrument(flavor = "current_thread")]
+    async fn unnamed(_: u8) -> super::Output {
+        Ok(0)
+    }
+}
+
 impl<T: Send + Sync> Service<T> {
     #[expect(deprecated)]
     #[distributed_lock(key = "{id}", on_cancel = finish)]

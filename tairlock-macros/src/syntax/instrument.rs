@@ -1,7 +1,8 @@
 //! `#[tracing::instrument]` below an attribute of this crate, which sees the changed signature.
 
-use proc_macro2::{Ident, TokenTree};
-use syn::{Attribute, Meta, parse_quote};
+use proc_macro2::{Ident, Span, TokenStream, TokenTree};
+use quote::ToTokens;
+use syn::{Attribute, FnArg, Pat, Signature, parse_quote_spanned};
 
 use super::arguments::mentions;
 
@@ -10,31 +11,37 @@ pub(crate) fn is_instrument(attr: &Attribute) -> bool {
     attr.path().segments.last().is_some_and(|last| last.ident == "instrument")
 }
 
-/// Keeps each `#[instrument]` in `attrs` from recording the arguments called `names`.
-pub(crate) fn skip_arguments(attrs: &mut [Attribute], names: &[Ident]) {
-    for attr in attrs.iter_mut().filter(|attr| is_instrument(attr)) {
-        names.iter().for_each(|name| skip(attr, name));
+/// Keeps an `#[instrument]` in `attrs` from recording the arguments called `names`.
+///
+/// tracing records no name in parentheses. An added `skip` would be rejected by the `#[instrument]`
+/// of other crates, such as await-tree, which a macro cannot tell from that of tracing.
+pub(crate) fn hide_arguments(attrs: &[Attribute], sig: &mut Signature, names: &[Ident]) {
+    let instruments: TokenStream =
+        attrs.iter().filter(|attr| is_instrument(attr)).map(ToTokens::to_token_stream).collect();
+    if instruments.is_empty() {
+        return;
+    }
+    for argument in &mut sig.inputs {
+        // tracing rejects the user's own `skip(_0)` if it does not see that name.
+        if let FnArg::Typed(argument) = argument
+            && let Pat::Ident(name) = &*argument.pat
+            && names.contains(&name.ident)
+            && !skips(instruments.clone(), &name.ident)
+        {
+            *argument.pat = parse_quote_spanned!(Span::mixed_site()=> (#name));
+        }
     }
 }
 
-fn skip(attr: &mut Attribute, name: &Ident) {
-    let mut options: Vec<_> = match &attr.meta {
-        Meta::List(list) => list.tokens.clone().into_iter().collect(),
-        _ => Vec::new(),
-    };
-    // tracing rejects a second `skip`, one beside `skip_all`, and a name that is skipped twice.
-    let find = |word| options.iter().position(|tree| tree.to_string() == word);
-    if find("skip_all").is_some() {
-        return;
-    }
-    let path = attr.path();
-    attr.meta = match find("skip").and_then(|at| options.get_mut(at + 1)) {
-        Some(TokenTree::Group(list)) if mentions(list.stream(), name) => return,
-        Some(TokenTree::Group(list)) => {
-            let skipped = list.stream();
-            *list = parse_quote!((#name, #skipped));
-            parse_quote!(#path(#(#options)*))
+/// Whether `tokens` have `name` in a `skip(…)`, at any depth.
+fn skips(tokens: TokenStream, name: &Ident) -> bool {
+    let mut follows_skip = false;
+    tokens.into_iter().any(|tree| match tree {
+        TokenTree::Group(list) if follows_skip => mentions(list.stream(), name),
+        TokenTree::Group(group) => skips(group.stream(), name),
+        tree => {
+            follows_skip = tree.to_string() == "skip";
+            false
         }
-        _ => parse_quote!(#path(skip(#name), #(#options)*)),
-    };
+    })
 }
