@@ -46,6 +46,12 @@ fn other_returns() -> BoxFuture<'static, Done> {
     Box::pin(async move { return Ok(()) })
 }
 
+#[distributed_lock(key = "k")]
+#[rustfmt::skip]
+fn return_of_the_locked_block() -> BoxFuture<'static, Done> {
+    return Box::pin(async move { Ok(()) })
+}
+
 #[tokio::main(flavor = "current_thread")]
 #[distributed_lock(key = "k")]
 async fn return_of_the_runtime() -> Done {
@@ -125,6 +131,39 @@ async fn records_on_other_spans(callers: Span) -> Done {
     async { _ = Span::current().record("user", 7) }.instrument(callers).await;
     let _entered = span.enter();
     Span::current().record("user", 7);
+    Ok(())
+}
+
+#[distributed_lock(key = "k")]
+async fn records_later_in_other_spans(other: Span) -> Done {
+    let closure = || _ = Span::current().record("user", 7);
+    other.in_scope(closure);
+    let future = async { _ = Span::current().record("user", 7) };
+    future.instrument(other).await;
+    Ok(())
+}
+
+#[distributed_lock(key = "k")]
+fn records_on_shadowing_names(others: &[Span]) -> Done {
+    let span = Span::current();
+    for span in others {
+        span.record("user", 7);
+    }
+    others.iter().for_each(|span| _ = span.record("user", 7));
+    let Some(span) = others.first() else { return Ok(()) };
+    span.record("user", 7);
+    Ok(())
+}
+
+#[expect(deprecated)]
+#[distributed_lock(key = "k")]
+fn records_after_shadowing_names(others: &[Span]) -> Done {
+    let span = Span::current();
+    for span in others {}
+    match others.first() {
+        Some(span) => {}
+        None => _ = span.record("user", 7),
+    }
     Ok(())
 }
 

@@ -1,12 +1,17 @@
 //! The search for a `return` that bypasses the async block at the end of a plain function.
 
 use proc_macro2::Span;
-use syn::{ExprAsync, ExprClosure, ExprReturn, Item, Stmt, visit::Visit};
+use syn::{Expr, ExprAsync, ExprClosure, ExprReturn, Item, Stmt, visit::Visit};
 
-/// Returns each `return` in `body` that leaves the function itself.
+/// Returns each `return` in `body` that leaves the function without the last async block.
 pub(super) fn find(body: &[Stmt]) -> Vec<Span> {
     let mut returns = Returns(Vec::new());
-    body.iter().for_each(|statement| returns.visit_stmt(statement));
+    let before_block = match body {
+        // A final `return async { … }` returns the protected block itself.
+        [before @ .., Stmt::Expr(Expr::Return(_), None)] => before,
+        _ => body,
+    };
+    before_block.iter().for_each(|statement| returns.visit_stmt(statement));
     returns.0
 }
 

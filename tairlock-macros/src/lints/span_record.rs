@@ -2,7 +2,7 @@
 
 use proc_macro2::{Ident, Span, TokenStream};
 use syn::{
-    Block, Expr, ExprMethodCall, Item, Local, Macro, Pat, Stmt,
+    Arm, Block, Expr, ExprMethodCall, Item, Local, Macro, Pat, PatIdent, Stmt,
     parse::ParseStream,
     visit::{self, Visit},
 };
@@ -55,16 +55,43 @@ impl Visit<'_> for Records {
         self.scoped(|this| visit::visit_block(this, block));
     }
 
+    fn visit_arm(&mut self, arm: &Arm) {
+        self.scoped(|this| visit::visit_arm(this, arm));
+    }
+
+    fn visit_expr(&mut self, expr: &Expr) {
+        match expr {
+            Expr::Closure(_) | Expr::ForLoop(_) | Expr::If(_) | Expr::While(_) => {
+                self.scoped(|this| visit::visit_expr(this, expr));
+            }
+            _ => visit::visit_expr(self, expr),
+        }
+    }
+
+    fn visit_pat_ident(&mut self, name: &PatIdent) {
+        self.scope.variables.retain(|variable| *variable != name.ident);
+    }
+
     fn visit_local(&mut self, local: &Local) {
-        visit::visit_local(self, local);
+        let is_lock_span = local.init.as_ref().is_some_and(|init| self.is_lock_span(&init.expr));
+        match &local.init {
+            // A later `instrument` or `in_scope` may run this code in another span.
+            Some(init) if matches!(*init.expr, Expr::Async(_) | Expr::Closure(_)) => {
+                self.scoped(|this| {
+                    this.scope.has_own_span = true;
+                    this.visit_local_init(init);
+                });
+            }
+            Some(init) => self.visit_local_init(init),
+            None => {}
+        }
+        self.visit_pat(&local.pat);
         let pattern = if let Pat::Type(typed) = &local.pat { &*typed.pat } else { &local.pat };
         let Pat::Ident(name) = pattern else { return };
         // An `#[instrument]` above has expanded already, and has left this variable behind.
         self.scope.has_own_span |= name.ident == "__tracing_attr_span";
-        if local.init.as_ref().is_some_and(|init| self.is_lock_span(&init.expr)) {
+        if is_lock_span {
             self.scope.variables.push(name.ident.clone());
-        } else {
-            self.scope.variables.retain(|variable| *variable != name.ident);
         }
     }
 
