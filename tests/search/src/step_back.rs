@@ -1,16 +1,9 @@
 //! The third law: a seed does no worse than with an earlier revision.
 
-use tairlock::CommandSet;
-
 use crate::{
     judge::{Finding, Verdict},
     scenario::Scenario,
-    servers::Front,
 };
-
-/// The errors of a grant and of an update whose confirmation was discarded.
-const DISCARDED: [&str; 2] =
-    ["led the connection to another server", "may or may not have been written"];
 
 /// A difference between the findings of two revisions for one seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,24 +15,15 @@ pub enum Change {
     /// any change of the code moves some seeds each way. Only their balance is judged.
     BetterAtALimit,
     WorseAtALimit,
-    /// A step back that the changelog of 0.1.7 announces, for safety: a stated command set waits as behind a proxy.
-    StatedCommandSet,
-    /// The other one: a connection discards a confirmation after its proxy has switched servers.
-    SwitchedProxy,
 }
 
 impl Change {
     pub fn between(scenario: &Scenario, before: &Finding, now: &Finding) -> Option<Self> {
         let is_at_a_limit = scenario.has_small_server() || scenario.has_slow_replies();
-        let has_switched = scenario.front != Front::Direct && scenario.has_failover();
         Some(if is_worse(before, now) {
             if is_at_a_limit { Self::BetterAtALimit } else { Self::Better }
         } else if !is_worse(now, before) {
             return None;
-        } else if scenario.setup.command_set != CommandSet::Detect {
-            Self::StatedCommandSet
-        } else if has_switched && DISCARDED.iter().any(|it| now.evidence.contains(it)) {
-            Self::SwitchedProxy
         } else if is_at_a_limit && !has_collapsed(now, before) {
             Self::WorseAtALimit
         } else {
