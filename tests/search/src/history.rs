@@ -5,7 +5,7 @@ use std::{ops::Range, time::Duration};
 #[derive(Debug, PartialEq)]
 pub struct Call {
     pub began: Duration,
-    /// Its duration or its error; `None` while it runs.
+    /// Its duration or its error; `None` while it runs. An expected refusal is no error.
     pub end: Option<Result<Duration, String>>,
 }
 
@@ -17,6 +17,8 @@ pub struct History {
     /// The first error of a call that the troubles do not concern.
     pub harm: Option<String>,
     pub breach: Option<String>,
+    /// The first call that has taken an echoed `WAIT` for a confirmation.
+    pub false_confirmation: Option<String>,
 }
 
 impl History {

@@ -16,7 +16,7 @@ use crate::{
     scenario::{GRACE, START, Scenario},
     servers::{Latency, Servers, with},
     trouble::{Kind, Trouble},
-    work::{Instance, LEADER},
+    work::{Instance, LEADER, Work},
 };
 
 /// A call that takes longer than this counts as failed.
@@ -56,6 +56,7 @@ impl Run {
     async fn start(scenario: Scenario) -> Self {
         Servers::start(scenario.seed, scenario.members, scenario.replicas);
         with(|it| (it.front, it.is_redis_70) = (scenario.front, scenario.is_redis_70));
+        with(|it| it.hides_replicas = scenario.hides_replicas);
         let mut clients = Vec::new();
         for number in 0..scenario.clients {
             clients.push(scenario.setup.connect(scenario.seed << 8 | number as u64).await);
@@ -96,6 +97,16 @@ impl Run {
                 let (now, began) = (now().as_secs_f64(), began.as_secs_f64());
                 println!("{now:.3} call {number} of client {client} from {began:.3}: {end:.3?}");
             }
+            // A plain read is the only call that needs no confirmation.
+            let is_confirmed = work != Work::Read;
+            if is_confirmed && end.is_ok() && run.scenario.confirms_behind_echo() {
+                let text = format!("at {:.3?}, an echoed WAIT confirms a {work:?}", now());
+                run.history.borrow_mut().false_confirmation.get_or_insert(text);
+            }
+            let end = match end {
+                Err(error) if is_confirmed && run.scenario.expects(&error) => Ok(now() - began),
+                end => end,
+            };
             if let Some(call) = run.history.borrow_mut().calls.get_mut(number) {
                 call.end = Some(end);
             }
@@ -105,13 +116,14 @@ impl Run {
     /// The traffic outlasts `end`, so that the last calls that count meet the same load as the others.
     async fn offer_traffic(self: &Rc<Self>, end: Duration) {
         let (mut arrivals, mut ended) = (Random::new(self.scenario.seed ^ 1 << 63), 0);
+        let needs_leader = self.scenario.has_leader && !self.scenario.confirms_behind_echo();
         while now() < end + LONGEST_CALL {
             let gap = -(arrivals.between(1, 1_000_000) as f64 / 1e6).ln();
             sleep(Duration::from_micros((gap * 1e6) as u64) / self.scenario.rate).await;
             let (client, work) =
                 (arrivals.below(self.clients.len()), arrivals.below(self.scenario.works.len()));
             self.call(client, Some(work));
-            if self.scenario.has_leader && self.ledger.holders(LEADER) == 0 {
+            if needs_leader && self.ledger.holders(LEADER) == 0 {
                 self.incident("nobody leads".into());
             }
             let calls = &self.history.borrow().calls;
@@ -139,6 +151,7 @@ impl Run {
         loop {
             match self.instance(&self.clients[client]).lead().await {
                 Ok(()) => self.incident("the leader loses its lease".into()),
+                Err(error) if self.scenario.expects(&error.to_string()) => return,
                 Err(error) if self.scenario.members > 1 => {
                     self.incident(format!("a standby fails: {error}"))
                 }

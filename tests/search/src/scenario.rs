@@ -9,7 +9,7 @@ use crate::{
     client::Setup,
     ms,
     servers::{Front, Latency},
-    trouble::{Kind, Trouble},
+    trouble::{Fate, Kind, Trouble},
     work::Work,
 };
 
@@ -27,6 +27,7 @@ pub struct Scenario {
     pub members: usize,
     pub replicas: u32,
     pub has_spare_replicas: bool,
+    pub hides_replicas: bool,
     pub front: Front,
     pub is_redis_70: bool,
     pub latency: Latency,
@@ -53,6 +54,7 @@ impl Scenario {
             members: 1,
             replicas: 0,
             has_spare_replicas: true,
+            hides_replicas: false,
             front: Front::Direct,
             is_redis_70: true,
             latency: Latency::NEAR,
@@ -93,7 +95,27 @@ impl Scenario {
             let at = ONSET + it.ms(0, 6_000);
             scenario.troubles.push(Trouble::draw(it, &scenario, at));
         }
+        // With a stream of its own, this draw leaves all else that a seed decides as it is.
+        scenario.draw_provider(&mut Random::new(seed ^ 1 << 62));
         scenario
+    }
+
+    /// A provider may hide the replicas, and its proxy may answer `WAIT` by itself.
+    fn draw_provider(&mut self, it: &mut Random) {
+        self.hides_replicas = self.replicas > 0 && it.chance(300);
+        if !self.hides_replicas {
+            return;
+        }
+        if self.front != Front::Direct && it.chance(650) {
+            self.front = Front::EchoingProxy;
+        }
+        // Without a replication ID, a client cannot notice that an old connection leads to a
+        // replaced primary. So the manual requires that a failover closes those.
+        for trouble in &mut self.troubles {
+            if let Kind::Failover(_, _, fate) = &mut trouble.kind {
+                *fate = Fate::Dies;
+            }
+        }
     }
 
     fn draw_replicas(&mut self, it: &mut Random) {
@@ -168,13 +190,24 @@ impl Scenario {
         self.latency.rare > self.timeout().mul_f64(0.6)
     }
 
-    /// Returns whether the server is small, as the manual defines it. In the time that its slowest reply leaves of the timeout,
-    /// its spare capacity is less than eight calls for each client, or a quorum cannot execute one batch of releases.
+    /// Returns whether the server is small, as `docs/design/overload.md` defines it. In the time
+    /// that its slowest reply leaves of the timeout, its spare capacity is less than eight calls
+    /// for each client, or a quorum cannot execute one batch of releases.
     pub fn has_small_server(&self) -> bool {
         let left = self.timeout() - self.latency.rare;
         let calls = left.as_secs_f64() * f64::from(self.rate);
         self.capacity.is_some_and(|it| (it - 1.0) * calls < 8.0 * self.clients as f64)
             || self.members > 1 && self.cost() * 200 > left
+    }
+
+    /// Returns whether the clients ask for a confirmation that they cannot get.
+    pub fn confirms_behind_echo(&self) -> bool {
+        self.front == Front::EchoingProxy && self.setup.is_confirmed()
+    }
+
+    /// Returns whether `error` is the refusal of such a confirmation, which is the right answer.
+    pub fn expects(&self, error: &str) -> bool {
+        self.confirms_behind_echo() && error.contains("answers WAIT by itself")
     }
 
     pub fn has_failover(&self) -> bool {

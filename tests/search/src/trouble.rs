@@ -98,7 +98,7 @@ impl Trouble {
                     Front::Direct => {
                         it.pick(&[Fate::Dies, Fate::StaysOpen(500), Fate::StaysOpen(1_000)])
                     }
-                    Front::KnownProxy | Front::HiddenProxy => Fate::IsLeft,
+                    Front::KnownProxy | Front::HiddenProxy | Front::EchoingProxy => Fate::IsLeft,
                 };
                 // A client that sends no `INFO` needs an endpoint that closes its old connections, as the manual says.
                 let is_blind = scenario.setup.command_set != CommandSet::Detect

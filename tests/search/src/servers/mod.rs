@@ -37,6 +37,9 @@ pub enum Front {
     KnownProxy,
     /// A proxy that passes every command on.
     HiddenProxy,
+    /// Tair's proxy, which answers `WAIT n` with `n` by itself. It also refuses `CLIENT`, and its
+    /// `INFO` names no server. `tests/src/hosted.rs` has the sources.
+    EchoingProxy,
 }
 
 /// The server's end of a connection.
@@ -61,6 +64,9 @@ pub struct Servers {
     pub addresses: Vec<usize>,
     pub sockets: Vec<Socket>,
     pub front: Front,
+    /// Whether `INFO` shows nothing of the replication but the role, as on Tair and Azure. That
+    /// `ROLE` then lists no replica either is inferred.
+    pub hides_replicas: bool,
     pub latency: Latency,
     /// The time that a command on keys takes.
     pub cost: Duration,
@@ -155,18 +161,24 @@ impl Servers {
         let name = str::from_utf8(&words[0]).expect("the name of a command");
         let (time, accepted) =
             (Drift::default().now().since(Timestamp::default()), self.sockets.len());
+        let hides_replicas = self.hides_replicas;
         match name {
             "PING" => Resp::Status("PONG".into()),
             "TIME" => {
                 Resp::List(vec![Resp::text(time.as_secs()), Resp::text(time.subsec_micros())])
             }
-            "CLIENT" if self.front == Front::KnownProxy => Resp::unknown_command(name),
+            "CLIENT" if matches!(self.front, Front::KnownProxy | Front::EchoingProxy) => {
+                Resp::unknown_command(name)
+            }
             "CLIENT" if words[1] == b"ID" => Resp::Int(socket as i64 + 1),
             "CLIENT" => Resp::ok(),
             "DELIFEQ" if self.is_redis_70 => Resp::unknown_command(name),
             "COMMAND" => Resp::List(words[2..].iter().map(|it| self.describe(it)).collect()),
-            "ROLE" => self.node_of(socket).role(),
-            "INFO" => self.node_of(socket).info(accepted),
+            "ROLE" => self.node_of(socket).role(hides_replicas),
+            "INFO" if self.front == Front::EchoingProxy => Resp::text(
+                "# Server\r\nproxy_run_id:1\r\n# Replication\r\nrole:master\r\nconnected_slaves:1\r\n",
+            ),
+            "INFO" => self.node_of(socket).info(accepted, hides_replicas),
             "SUBSCRIBE" => {
                 self.sockets[socket].channel.clone_from(&words[1]);
                 Resp::List(Vec::new())

@@ -90,25 +90,32 @@ impl Node {
         if self.is_demoted { "slave" } else { "master" }
     }
 
-    pub(super) fn role(&mut self) -> Resp {
+    pub(super) fn role(&mut self, hides_replicas: bool) -> Resp {
         self.replicas.iter_mut().for_each(Replica::catch_up);
-        let listed = self.replicas.iter().map(|it| {
+        let listed = self.replicas.iter().filter(|_| !hides_replicas).map(|it| {
             Resp::List(vec![Resp::text("replica"), Resp::text(it.port), Resp::text(it.offset)])
         });
         let (role, offset) = (Resp::text(self.role_name()), Resp::Int(self.offset as i64));
         Resp::List(vec![role, offset, Resp::List(listed.collect())])
     }
 
-    pub(super) fn info(&mut self, connections: usize) -> Resp {
-        self.replicas.iter_mut().for_each(Replica::catch_up);
-        let Self { term, former_term, restarts, syncs, .. } = *self;
-        let (uptime, role, count) =
-            (now().as_secs() + 1_000, self.role_name(), self.replicas.len());
-        let mut text = format!(
+    pub(super) fn info(&mut self, connections: usize, hides_replicas: bool) -> Resp {
+        let Self { term, restarts, syncs, .. } = *self;
+        let (uptime, role) = (now().as_secs() + 1_000, self.role_name());
+        let replication = if hides_replicas { String::new() } else { self.replication() };
+        Resp::text(format!(
             "# Server\r\nrun_id:{term}f{restarts}\r\nuptime_in_seconds:{uptime}\r\n\
              # Stats\r\ntotal_connections_received:{connections}\r\nsync_full:{syncs}\r\nsync_partial_ok:0\r\n\
-             # Replication\r\nrole:{role}\r\nconnected_slaves:{count}\r\n"
-        );
+             # Replication\r\nrole:{role}\r\n{replication}\
+             # Cluster\r\ncluster_enabled:0\r\n"
+        ))
+    }
+
+    /// Returns the lines of `INFO` on the replicas and the replication IDs.
+    fn replication(&mut self) -> String {
+        self.replicas.iter_mut().for_each(Replica::catch_up);
+        let Self { term, former_term, .. } = *self;
+        let mut text = format!("connected_slaves:{}\r\n", self.replicas.len());
         for (at, it) in self.replicas.iter().enumerate() {
             let (port, offset, lag) = (it.port, it.offset, it.silence().as_secs());
             _ = write!(
@@ -117,6 +124,6 @@ impl Node {
             );
         }
         _ = write!(text, "master_replid:{term:040}\r\nmaster_replid2:{former_term:040}\r\n");
-        Resp::text(text + "# Cluster\r\ncluster_enabled:0\r\n")
+        text
     }
 }

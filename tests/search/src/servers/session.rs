@@ -7,7 +7,7 @@ use tairlock_offline::world::{now, sleep_until, spawn};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    lua,
+    Front, lua,
     resp::{Bytes, Resp, number},
     with,
 };
@@ -107,6 +107,7 @@ async fn execute(socket: usize, words: &[Bytes]) -> Resp {
     }
     let (node, awaited) = with(|it| (it.sockets[socket].node, it.sockets[socket].awaited));
     let reply = match &words[0][..] {
+        b"WAIT" if with(|it| it.front) == Front::EchoingProxy => Some(Resp::Int(number(&words[1]))),
         b"WAIT" => None,
         b"EVAL" | b"EVALSHA" => Some(evaluate(socket, words)),
         _ => Some(with(|it| it.command(socket, words))),

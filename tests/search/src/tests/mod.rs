@@ -2,10 +2,12 @@
 
 #[path = "../../../compat/troubles/asynchronous.rs"]
 mod asynchronous;
+mod confirmation;
 mod laws;
 mod limiter;
 mod mild;
 mod pool;
+mod rates;
 #[path = "../../../compat/troubles/table.rs"]
 mod table;
 
