@@ -21,14 +21,14 @@ enum Incident {
 }
 
 /// Offers `rate` calls a second to a server that has room for 50. Returns how many succeed of
-/// those that arrive in the ten seconds after the incident.
-fn served(call: Call, incident: Incident, rate: u32) -> usize {
+/// those that arrive in so many `seconds` after the incident.
+fn served(call: Call, incident: Incident, rate: u32, seconds: u32) -> usize {
     simulate(rate.into(), async move {
         set_capacity(50 * if call == Call::Payment { 6 } else { 2 });
         let clients = ["a", "b"].map(|name| Machine::new(name).client);
         let make = move |number: u32| call.make(clients[number as usize % 2].clone(), number);
         // Further calls keep up the load for as long as the counted ones may wait.
-        let traffic = spawn(offer(31 * rate, ms(1_000) / rate, make.clone()));
+        let traffic = spawn(offer((21 + seconds) * rate, ms(1_000) / rate, make.clone()));
         sleep(ms(1_000)).await;
         match incident {
             Incident::Stall => server(0, |it| it.paused_until = now() + ms(10_000)),
@@ -36,14 +36,14 @@ fn served(call: Call, incident: Incident, rate: u32) -> usize {
             Incident::Burst => _ = offer(500, ms(0), |number| make(1_000_000 + number)).await,
         }
         let all = traffic.await;
-        all[11 * rate as usize..][..10 * rate as usize].iter().flatten().count()
+        all[11 * rate as usize..][..(seconds * rate) as usize].iter().flatten().count()
     })
 }
 
 #[test]
 fn backlog_of_payments_drains() {
     for incident in [Incident::Stall, Incident::Outage, Incident::Burst] {
-        assert_eq!(served(Call::Payment, incident, 30), 300, "{incident:?}");
+        assert_eq!(served(Call::Payment, incident, 30, 10), 300, "{incident:?}");
     }
 }
 
@@ -54,7 +54,7 @@ fn backlog_of_locks_and_updates_drains() {
         (Call::Update, Incident::Stall),
         (Call::Transfer, Incident::Outage),
     ] {
-        assert_eq!(served(call, incident, 30), 300, "{call:?}");
+        assert_eq!(served(call, incident, 30, 10), 300, "{call:?}");
     }
 }
 
@@ -82,10 +82,14 @@ fn backlog_drains_on_a_starved_processor() {
     });
 }
 
+/// Over a few seconds, the count depends on where in a swing of the limit they fall.
 #[test]
 fn server_works_near_its_capacity_at_twice_the_load() {
-    let served = served(Call::Payment, Incident::Stall, 100);
-    assert!(served >= 450, "{served} of 500");
+    // The second number is what 0.1.7 serves, whose limit grows more slowly.
+    for (rate, before) in [(80, 2_378), (100, 2_286), (120, 2_226)] {
+        let served = served(Call::Payment, Incident::Stall, rate, 40);
+        assert!(served >= before * 95 / 100, "{served} instead of {before} at {rate} a second");
+    }
 }
 
 #[test]
