@@ -38,7 +38,7 @@ pub enum Front {
     /// A proxy that passes every command on.
     HiddenProxy,
     /// Tair's proxy, which answers `WAIT n` with `n` by itself. It also refuses `CLIENT`, and its
-    /// `INFO` names no server. `tests/src/hosted.rs` has the sources.
+    /// `INFO` names no server. `tests/src/proxy/profile.rs` has the sources.
     EchoingProxy,
 }
 
