@@ -2,5 +2,6 @@
 
 pub mod files;
 pub mod imports;
+pub mod optional;
 pub mod source;
 pub mod tables;

@@ -4,7 +4,10 @@ use std::{collections::HashMap, env, process::Command};
 
 use serde_json::Value;
 
-use tairlock_tidy::files::root;
+use tairlock_tidy::{
+    files::root,
+    optional::{is_strict, skip},
+};
 
 /// Crates that do I/O or run futures.
 const ASYNC: [&str; 12] = [
@@ -22,24 +25,33 @@ const ASYNC: [&str; 12] = [
     "tokio-util",
 ];
 
-/// The output of cargo with `arguments`. It downloads the crates of other platforms, if they are missing.
-fn cargo(arguments: &str) -> String {
+/// The output of cargo with `arguments`.
+///
+/// Cargo needs the crates of other platforms and features, which a build does not download. Only CI
+/// fetches them here. Elsewhere there may be no network, so the result is `None` without them.
+fn cargo(arguments: &str) -> Option<String> {
     let cargo = env::var("CARGO").unwrap_or_else(|_| "cargo".into());
     let output = Command::new(cargo)
         .args(arguments.split_whitespace())
         .arg("--locked")
+        .args((!is_strict()).then_some("--offline"))
         // Not the features of the whole workspace, whatever the caller's cargo is set to.
         .env("CARGO_RESOLVER_FEATURE_UNIFICATION", "selected")
         .current_dir(root())
         .output()
         .expect("cargo runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).expect("names are UTF-8")
+    let errors = String::from_utf8_lossy(&output.stderr);
+    if !is_strict() && errors.contains("failed to download") {
+        skip(&format!("the check of `cargo {arguments}`"), "cargo fetch");
+        return None;
+    }
+    assert!(output.status.success(), "{errors}");
+    Some(String::from_utf8(output.stdout).expect("names are UTF-8"))
 }
 
 /// The names of the crates that `arguments` of `cargo tree` list.
-fn tree(arguments: &str) -> Vec<String> {
-    let names = cargo(&format!("tree --edges normal --prefix none --format {{lib}} {arguments}"));
+fn tree(arguments: &str) -> Option<Vec<String>> {
+    let names = cargo(&format!("tree --edges normal --prefix none --format {{lib}} {arguments}"))?;
     let mut names: Vec<_> = names
         .split_whitespace()
         .filter(|name| *name != "(*)")
@@ -47,14 +59,15 @@ fn tree(arguments: &str) -> Vec<String> {
         .collect();
     names.sort();
     names.dedup();
-    names
+    Some(names)
 }
 
 /// The dependencies of the core without features: pure, or a request for the time or for randomness.
-const PURE: [&str; 34] = [
+const PURE: [&str; 35] = [
     "bitflags",
     "cfg-if",
     "crc16",
+    "errno",
     "event-listener",
     "foldhash",
     "forkguard",
@@ -91,9 +104,12 @@ const PURE: [&str; 34] = [
 
 #[test]
 fn core_without_features_has_no_io_crate() {
-    let names = tree("-p tairlock-core --no-default-features");
-    let other: Vec<_> = names.iter().filter(|name| !PURE.contains(&name.as_str())).collect();
-    assert!(other.is_empty(), "the core depends on {other:?}");
+    for target in ["x86_64-unknown-linux-gnu", "aarch64-apple-darwin", "x86_64-pc-windows-msvc"] {
+        let of = format!("-p tairlock-core --no-default-features --target {target}");
+        let Some(names) = tree(&of) else { continue };
+        let other: Vec<_> = names.iter().filter(|name| !PURE.contains(&name.as_str())).collect();
+        assert!(other.is_empty(), "on {target}, the core depends on {other:?}");
+    }
 }
 
 #[test]
@@ -104,17 +120,18 @@ fn blocking_crates_have_no_async_crate() {
         "-p tairlock-sync",
         "-p tairlock-sync --all-features",
     ] {
-        let names = tree(of);
+        let Some(names) = tree(of) else { continue };
         let found: Vec<_> = names.iter().filter(|name| ASYNC.contains(&name.as_str())).collect();
         assert!(found.is_empty(), "{of} depends on {found:?}");
     }
-    assert!(tree("-p tairlock").iter().any(|name| name == "tokio"), "it finds what is there");
+    let Some(names) = tree("-p tairlock") else { return };
+    assert!(names.iter().any(|name| name == "tokio"), "it finds what is there");
 }
 
 /// The lock layer needs the async client and one runtime, and nothing else that does I/O.
 #[test]
 fn tower_without_features_needs_only_a_runtime() {
-    let names = tree("-p tairlock-tower --no-default-features");
+    let Some(names) = tree("-p tairlock-tower --no-default-features") else { return };
     let needed = ["futures-util", "tairlock", "tokio"];
     let other = |name: &&String| ASYNC.contains(&name.as_str()) && !needed.contains(&name.as_str());
     let found: Vec<_> = names.iter().filter(other).collect();
@@ -131,7 +148,7 @@ fn minor(version: &Value) -> u32 {
 /// (`incompatible_msrv`), and this test checks the locked dependencies of the published crates.
 #[test]
 fn dependencies_build_with_the_declared_rust_version() {
-    let metadata = cargo("metadata --format-version 1 --all-features");
+    let Some(metadata) = cargo("metadata --format-version 1 --all-features") else { return };
     let metadata: Value = serde_json::from_str(&metadata).expect("metadata is JSON");
     let by_id = |list: &Value| -> HashMap<String, Value> {
         let entries = list.as_array().expect("a list").iter();

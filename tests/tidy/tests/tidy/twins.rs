@@ -9,7 +9,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use tairlock_tidy::files::root;
+use tairlock_tidy::{files::root, optional::skip};
 
 /// The files below `src/` of both crates that have one source.
 const TWINS: [&str; 27] = [
@@ -157,6 +157,11 @@ fn check(differ: &[String]) {
 
 #[test]
 fn twins_have_one_source() {
+    // A minimal toolchain has no rustfmt, or only rustup's proxy for it, which fails.
+    let version = Command::new("rustfmt").arg("--version").output();
+    if !version.is_ok_and(|it| it.status.success()) && env::var_os("TWINS").is_none() {
+        return skip("the comparison of the twins", "rustup component add rustfmt");
+    }
     let made = |path| formatted(&marked(&source(path), path));
     let differ: Vec<_> = TWINS.into_iter().filter_map(|path| compare(path, &made(path))).collect();
     check(&differ);
