@@ -72,8 +72,23 @@ static SUITES: &[Suite] = &[
     all(Level::Memory, "shutdown"),
     all(Level::Memory, "value_updates"),
     Suite {
-        prefixes: &["scenarios::", "seeded::", "troubles::", "locks::waiting::clients_in_a_loop"],
+        prefixes: &[
+            "scenarios::",
+            "seeded::",
+            "troubles::",
+            "replica_waits::",
+            "silent_member::",
+            "unknown_errors::",
+            "locks::waiting::absent_waiter",
+            "locks::waiting::clients_in_a_loop",
+        ],
         folders: &["driver/"],
+        ..all(Level::Memory, "real_clients")
+    },
+    Suite {
+        prefixes: &["locks::crowds::"],
+        folders: &["proto/acquire/pace.rs"],
+        is_exhaustive: true,
         ..all(Level::Memory, "real_clients")
     },
     Suite {

@@ -7,6 +7,7 @@ mod gate;
 mod layers;
 mod links;
 mod lua;
+mod mutation;
 mod public_items;
 mod reference;
 mod rules;
