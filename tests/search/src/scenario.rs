@@ -20,6 +20,9 @@ pub const ONSET: Duration = ms(6_000);
 /// The grace period of `degrading_after`.
 pub const GRACE: Duration = ms(6_000);
 
+/// The timeout of `confirm`, in the seeds that set one.
+pub const CONFIRM_TIMEOUT: Duration = ms(3_000);
+
 #[derive(Clone, Debug)]
 pub struct Scenario {
     pub seed: u64,
@@ -130,7 +133,8 @@ impl Scenario {
             Confirm::replicas(self.replicas),
             Confirm::degrading_after(self.replicas, GRACE),
         ]);
-        self.setup.confirm = if it.chance(200) { confirm.timeout(ms(3_000)) } else { confirm };
+        self.setup.confirm =
+            if it.chance(200) { confirm.timeout(CONFIRM_TIMEOUT) } else { confirm };
         if !self.is_redis_70 && it.chance(300) {
             self.setup.command_set = CommandSet::Valkey;
         }

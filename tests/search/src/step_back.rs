@@ -2,7 +2,8 @@
 
 use crate::{
     judge::{Finding, Verdict},
-    scenario::Scenario,
+    scenario::{CONFIRM_TIMEOUT, Scenario},
+    trouble::Kind,
 };
 
 /// A difference between the findings of two revisions for one seed.
@@ -24,12 +25,24 @@ impl Change {
             if is_at_a_limit { Self::BetterAtALimit } else { Self::Better }
         } else if !is_worse(now, before) {
             return None;
-        } else if is_at_a_limit && !has_collapsed(now, before) {
+        } else if (is_at_a_limit || is_narrow_timeout(scenario, now)) && !has_collapsed(now, before)
+        {
             Self::WorseAtALimit
         } else {
             Self::StepBack
         })
     }
+}
+
+/// Returns whether a confirmed call has timed out in a stall that is exactly as long as its reply
+/// may take. It then passes only if no request happens to be sent as the stall begins.
+fn is_narrow_timeout(scenario: &Scenario, finding: &Finding) -> bool {
+    let (confirm, timeout) = (scenario.setup.confirm, scenario.timeout() + CONFIRM_TIMEOUT);
+    scenario.setup.is_confirmed()
+        && confirm == confirm.timeout(CONFIRM_TIMEOUT)
+        && scenario.troubles.iter().any(|it| it.kind == Kind::Stall && it.lasts == timeout)
+        && finding.verdict == Verdict::Recovered
+        && finding.evidence.ends_with(&format!("no reply within {timeout:?}"))
 }
 
 fn is_worse(this: &Finding, other: &Finding) -> bool {

@@ -11,6 +11,9 @@ use crate::{ledger::Ledger, ms, scenario::Scenario};
 /// The key that the leader holds.
 pub const LEADER: &str = "leader";
 
+/// The default `timeout` of a value.
+pub const VALUE_TIMEOUT: Duration = ms(5_000);
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Work {
     Lock,
@@ -158,7 +161,7 @@ impl Instance<'_> {
     }
 
     fn counter(self, key: &str) -> Versioned<i64> {
-        self.client.versioned(key).default(0).timeout(self.scenario.wait.max(ms(5_000)))
+        self.client.versioned(key).default(0).timeout(self.scenario.wait.max(VALUE_TIMEOUT))
     }
 
     async fn read(self, key: &str) -> Result<i64, Error> {

@@ -5,10 +5,10 @@ use tairlock::Confirm;
 use super::troubled;
 use crate::{
     client::Setup,
-    judge::{Verdict, judge},
+    judge::{Finding, Verdict, judge},
     ms,
     run::Run,
-    scenario::Scenario,
+    scenario::{CONFIRM_TIMEOUT, Scenario},
     step_back::Change,
     trouble::{Cause, Fate, Kind},
     work::Work,
@@ -50,4 +50,19 @@ fn call_that_fails_in_a_clean_seed_is_a_step_back() {
     assert_eq!([brief.verdict, long.verdict], [Verdict::Clean, Verdict::Recovered]);
     assert_eq!(Change::between(&Scenario::calm(0), &brief, &long), Some(Change::StepBack));
     assert_eq!(Change::between(&Scenario::calm(0), &long, &brief), Some(Change::Better));
+}
+
+#[test]
+fn stall_as_long_as_the_timeout_excuses_only_that_timeout() {
+    let setup = Setup { confirm: Confirm::replicas(1).timeout(CONFIRM_TIMEOUT), ..Setup::PLAIN };
+    let clean = judge(&Scenario::calm(0));
+    for (stall, error, change) in [
+        (4_000, "no reply within 4s", Change::WorseAtALimit),
+        (4_000, "no reply within 1s", Change::StepBack),
+        (3_000, "no reply within 4s", Change::StepBack),
+    ] {
+        let scenario = Scenario { setup, ..troubled(0, Kind::Stall, stall) };
+        let failed = Finding { verdict: Verdict::Recovered, evidence: error.into(), ..clean };
+        assert_eq!(Change::between(&scenario, &clean, &failed), Some(change), "{stall}: {error}");
+    }
 }
