@@ -1,7 +1,8 @@
 //! Cases of `confirm` that few seeds draw, or none.
 
-use tairlock::{CommandSet, Confirm};
-use tairlock_offline::world::{now, simulate};
+use futures_util::future::join;
+use tairlock::{CommandSet, Confirm, Error};
+use tairlock_offline::world::{now, simulate, sleep};
 
 use super::troubled;
 use crate::{
@@ -59,7 +60,7 @@ fn failover_of_hidden_replicas_loses_only_unconfirmed_calls() {
     }
 }
 
-/// Such a server counted as a proxy, so the write ended as `MaybeCommitted` after 4 s.
+/// Such a server counted as a proxy, so the write ended as `MaybeCommitted`.
 #[test]
 fn write_outlasts_a_long_pause_of_a_hidden_replica() {
     for setup in [CONFIRMED, DEGRADING] {
@@ -68,7 +69,17 @@ fn write_outlasts_a_long_pause_of_a_hidden_replica() {
             with(|it| it.hides_replicas = true);
             let value = setup.connect(0).await.versioned::<i64>("value").timeout(ms(20_000));
             with(|it| it.primary().replicas[0].pause(ms(11_000)));
-            value.create(&1).await.unwrap();
+            // After this, no read can tell whether the first write was executed, as on Tair.
+            let overwrite = async {
+                sleep(ms(500)).await;
+                let same = Setup::PLAIN.connect(1).await.versioned::<i64>("value");
+                let double = |count: &mut i64| {
+                    *count *= 2;
+                    Ok::<_, Error>(())
+                };
+                same.update(double).await.unwrap();
+            };
+            join(value.create(&1), overwrite).await.0.unwrap();
             assert_eq!(now().as_secs(), 11, "no grace period can end: {setup:?}");
         });
     }
