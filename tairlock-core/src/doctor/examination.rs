@@ -7,6 +7,12 @@ use super::{
 use crate::{BackendError, Confirm, proto::Quorum};
 
 const CLUSTER_NODE: &str = "the server is a node of a cluster";
+const NO_OTHER_NODE: &str = "no other node";
+
+/// Removes the advice to examine the other primaries, for a caller that examines each in turn.
+pub fn note_other_primaries(report: &mut Report) {
+    report.findings.retain(|finding| !finding.reason.ends_with(NO_OTHER_NODE));
+}
 
 /// The report on a deployment's settings, and the keys on which a [`Trial`](super::Trial) may go on.
 #[derive(Clone, Debug)]
@@ -28,8 +34,7 @@ impl Examination {
         let mut findings = [settings::advise(&diagnosis), findings(&diagnosis)].concat();
         access::undisclosed(&diagnosis.facts, &mut findings);
         if diagnosis.served != Served::All {
-            let tried =
-                if diagnosis.served == Served::Unknown { "no node" } else { "no other node" };
+            let tried = if diagnosis.served == Served::Unknown { "no node" } else { NO_OTHER_NODE };
             let reason = format!("{CLUSTER_NODE}, and locks were tried on {tried}");
             let remedy = "examine every primary through `redis-cluster://`, as a user with `+cluster|nodes`; a client needs the feature `cluster`";
             findings.push(Finding::notice(NOT_EXAMINED, reason, remedy));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Diagnosis, Finding, settings::SUBJECT};
+use super::{Diagnosis, Finding, SETTINGS};
 use crate::{Ttl, options::validate_client_ttl, proto::Census};
 
 /// A pause that the client's TTL may not outlast.
@@ -47,7 +47,11 @@ impl Pause {
             "no lock is renewed for up to {seconds} s during {cause}, which the client's TTL may \
              not outlast"
         );
-        Finding::notice(SUBJECT, reason, format!("give locks a TTL of {} s", self.needed_seconds()))
+        Finding::notice(
+            SETTINGS,
+            reason,
+            format!("give locks a TTL of {} s", self.needed_seconds()),
+        )
     }
 
     /// Returns the finding for a client whose other settings fit.
