@@ -37,15 +37,18 @@ async fn deliver(Path(id): Path<u64>) -> Result<(), LockRejection> {
     book(id).await.map_err(|error| LockRejection::from(error).not_executed())
 }
 
+// Also give this client to `set_default`, because `book` uses that one.
 fn routes(client: Client) -> Router {
+    // `Rerun` lets a retry run after a crash too.
     let idempotency =
-        Idempotency::new(client).wait(Duration::from_secs(140)).on_incomplete(OnIncomplete::Rerun); // A retry also runs after a crash.
+        Idempotency::new(client).wait(Duration::from_secs(140)).on_incomplete(OnIncomplete::Rerun);
     let layer = IdempotencyLayer::new(idempotency).global_scope();
     Router::new().route("/deliveries/{id}", post(deliver)).layer(layer)
 }
 
 async fn is_ready(client: &Client, has_succeeded: &AtomicBool) -> bool {
     let checked = client.check_health(Duration::from_secs(3)).await;
+    let checked = checked.inspect_err(|error| eprintln!("the health check failed: {error}"));
     has_succeeded.fetch_or(checked.is_ok(), Relaxed);
     has_succeeded.load(Relaxed) && checked.err().is_none_or(|error| error.is_transient())
 }
