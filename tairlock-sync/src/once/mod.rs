@@ -84,7 +84,8 @@ impl<T> Once<T> {
     ///
     /// Defaults to the client's `confirm`. With too few acknowledgements, the call fails with [`Error::NotReplicated`], and the
     /// body does not run. The end of the run also waits for the replicas, but does not fail without them. The client then writes it
-    /// again in the background if a failover loses it, for up to a minute.
+    /// again in the background if a failover loses it. It tries for the TTL or for a minute beyond
+    /// any grace period, whichever is longer, and for at most five minutes.
     ///
     /// Values that the body writes through the same client
     /// [inherit it](crate::Versioned::confirm).
