@@ -48,7 +48,7 @@ fn routes(client: Client) -> Router {
 
 async fn is_ready(client: &Client, has_succeeded: &AtomicBool) -> bool {
     let checked = client.check_health(Duration::from_secs(3)).await;
-    let checked = checked.inspect_err(|error| eprintln!("the health check failed: {error}"));
+    let checked = checked.inspect_err(|error| tracing::warn!(%error, "the health check failed"));
     has_succeeded.fetch_or(checked.is_ok(), Relaxed);
     has_succeeded.load(Relaxed) && checked.err().is_none_or(|error| error.is_transient())
 }
