@@ -188,6 +188,20 @@ fn release_of_a_run_is_repeated_only_after_its_end_is_confirmed() {
 }
 
 #[test]
+fn end_that_is_confirmed_during_a_cancelled_release_counts() {
+    let mut owner = Owner::new();
+    let (lease, handle) = owner.take("k", TTL);
+    lease.with_effects(|effects| effects.is_run = true);
+    let manager = &mut owner.kept.manager;
+    drop(manager.start_release(&lease, handle, at(0)));
+    manager.on_end_confirmed(&lease, handle, at(0));
+    manager.release_in_background(&lease, handle, at(0));
+    assert_eq!(owner.run(500), [(0, 1)]);
+    owner.disruptions.record();
+    assert_eq!(owner.run(TTL), [(2_000, 1)]);
+}
+
+#[test]
 fn close_waits_for_no_repetition() {
     let mut owner = Owner::disrupted(20, TTL);
     owner.run(1_000);
