@@ -8,7 +8,7 @@ macro_rules! calls {
 
             use $krate::{Client, ClientBuilder, Confirm, Error, Values};
 
-            use crate::settings::{LABEL, PREFIX, RETENTION, TIMEOUT, table::{Feature, Setting}};
+            use crate::settings::{CLIENT_TTL, LABEL, PREFIX, RETENTION, TIMEOUT, table::{Feature, Setting}};
 
             const TTL: Duration = Duration::from_secs(600);
 
@@ -20,6 +20,7 @@ macro_rules! calls {
                     Some(Setting::FenceRetention) => builder.fence_retention(RETENTION),
                     Some(Setting::Confirm) => builder.confirm(Confirm::replicas(1)),
                     Some(Setting::ConfirmWrites) => builder.confirm(Confirm::replicas(1)).confirm_writes(true),
+                    Some(Setting::Ttl) => builder.ttl(CLIENT_TTL),
                     Some(Setting::ConfirmOfRun) | None => builder,
                 }
             }

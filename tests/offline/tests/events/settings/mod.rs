@@ -29,6 +29,7 @@ use crate::{
 const PREFIX: &str = "shop:";
 const LABEL: &str = "till-7";
 const TIMEOUT: Duration = Duration::from_millis(50);
+const CLIENT_TTL: Duration = Duration::from_secs(130);
 const RETENTION: Duration = Duration::from_secs(3_600);
 
 /// Uses `feature` on a client with `setting`, and returns whether it has succeeded.
@@ -70,7 +71,7 @@ async fn shows(call: (Feature, Driver), setting: Setting, is_set: bool) -> bool 
         match setting {
             Setting::Prefix | Setting::FenceRetention => {}
             // The tokens stay, so that they can be inspected afterwards.
-            Setting::Label => server.inject(
+            Setting::Label | Setting::Ttl => server.inject(
                 Fault::refused(BackendErrorKind::Permission).during(Operation::Release).always(),
             ),
             Setting::ResponseTimeout => server.inject(Fault::slow(TIMEOUT * 2)),
@@ -89,10 +90,15 @@ async fn shows(call: (Feature, Driver), setting: Setting, is_set: bool) -> bool 
         (Setting::ResponseTimeout, _) => {
             sent[0].outcome == Outcome::Failed(BackendErrorKind::Timeout)
         }
-        (Setting::Label | Setting::FenceRetention, None) => false,
+        (Setting::Label | Setting::FenceRetention | Setting::Ttl, None) => false,
         (Setting::Label, Some(grant)) => {
             let holder = store.client().inspect(grant.key.as_bytes()).await.unwrap();
             holder.is_some_and(|it| it.label() == Some(LABEL))
+        }
+        (Setting::Ttl, Some(grant)) => {
+            let left = server.store().execute(&Op::QueryTtl { key: grant.key.clone() });
+            let expected = CLIENT_TTL / 2..CLIENT_TTL * 2;
+            matches!(left, Ok(Response::Ttl(Some(left))) if expected.contains(&left))
         }
         (Setting::FenceRetention, Some(grant)) => {
             let left = server.store().execute(&Op::QueryTtl { key: fence_key(&grant.key) });

@@ -12,10 +12,11 @@ pub(super) enum Setting {
     ConfirmWrites,
     /// The `confirm` of an enclosing run, on a client that has none.
     ConfirmOfRun,
+    Ttl,
 }
 
 /// The columns, each with its method of the builder.
-pub(super) const SETTINGS: [(Setting, &str); 7] = [
+pub(super) const SETTINGS: [(Setting, &str); 8] = [
     (Setting::Prefix, "prefix"),
     (Setting::Label, "label"),
     (Setting::ResponseTimeout, "response_timeout"),
@@ -23,6 +24,7 @@ pub(super) const SETTINGS: [(Setting, &str); 7] = [
     (Setting::Confirm, "confirm"),
     (Setting::ConfirmWrites, "confirm_writes"),
     (Setting::ConfirmOfRun, "confirm"),
+    (Setting::Ttl, "ttl"),
 ];
 
 /// The methods of the builder that choose, open or use connections. All features share those, so
@@ -53,31 +55,31 @@ macro_rules! table {
 
 // A release or a downgrade that a failover loses only keeps others out, so none is confirmed.
 table! {
-    Lock            [Y, Y, Y, Y, Y, Y, N] "Lock::acquire Lock::try_acquire"
-    LockAll         [Y, Y, Y, Y, Y, Y, N] "LockAll::acquire LockAll::try_acquire"
-    Reader          [Y, Y, Y, Y, Y, Y, N] "RwLock::read RwLock::try_read"
-    Writer          [Y, Y, Y, Y, Y, Y, N] "RwLock::write RwLock::try_write"
-    Permit          [Y, Y, Y, Y, Y, Y, N] "Semaphore::acquire Semaphore::acquire_many Semaphore::try_acquire Semaphore::try_acquire_many"
-    Election        [Y, Y, Y, Y, Y, Y, N] "Election::campaign Election::run_while_leader"
-    Extension       [Y, N, Y, N, Y, Y, N] "LockGuard::extend WriteGuard::extend"
-    Resumption      [Y, Y, Y, N, Y, Y, N] "Client::resume Client::resume_writer"
-    Downgrade       [Y, Y, Y, N, N, N, N] "WriteGuard::downgrade"
-    Release         [Y, N, Y, N, N, N, N] "LockGuard::release LockGuards::release WriteGuard::release TermGuard::resign"
-    ForceRelease    [Y, N, Y, N, N, N, N] "Client::force_release Client::force_release_holder"
-    Inspection      [Y, N, Y, N, N, N, N] "Client::inspect Client::status Client::waiters Election::leader LeaderObserver::next RwLock::holders Semaphore::holders"
-    Resize          [Y, N, Y, N, N, Y, Y] "Semaphore::resize"
-    Read            [Y, N, Y, N, N, N, N] "Versioned::read Values::read Fenced::get Once::status UnknownRuns::next_page"
-    Create          [Y, N, Y, N, N, Y, Y] "Versioned::create"
-    Overwrite       [Y, N, Y, N, N, Y, Y] "Versioned::overwrite"
-    CompareAndSet   [Y, N, Y, N, N, Y, Y] "Versioned::compare_and_set"
-    Remove          [Y, N, Y, N, N, Y, Y] "Versioned::remove"
-    Update          [Y, N, Y, N, N, Y, Y] "Versioned::update Versioned::update_or"
-    UnchangedUpdate [Y, N, Y, N, N, Y, Y] "Versioned::update_option"
-    MultiKeyUpdate  [Y, N, Y, N, N, Y, Y] "Values::update"
-    GuardedUpdate   [Y, N, Y, N, N, Y, Y] "Values::update"
-    FencedWrite     [Y, N, Y, N, N, Y, Y] "Fenced::set"
-    Once            [Y, Y, Y, N, Y, Y, N] "Once::run Once::try_run"
-    Reconciliation  [Y, Y, Y, N, Y, Y, N] "Once::forget Once::forget_run Once::forget_unknown Once::resolve Once::resolve_run UnknownRun::forget UnknownRun::resolve"
-    Request         [Y, Y, Y, N, Y, Y, N] ""
-    HealthCheck     [Y, Y, Y, N, Y, Y, N] "Client::check_health Client::doctor"
+    Lock            [Y, Y, Y, Y, Y, Y, N, Y] "Lock::acquire Lock::try_acquire"
+    LockAll         [Y, Y, Y, Y, Y, Y, N, Y] "LockAll::acquire LockAll::try_acquire"
+    Reader          [Y, Y, Y, Y, Y, Y, N, Y] "RwLock::read RwLock::try_read"
+    Writer          [Y, Y, Y, Y, Y, Y, N, Y] "RwLock::write RwLock::try_write"
+    Permit          [Y, Y, Y, Y, Y, Y, N, Y] "Semaphore::acquire Semaphore::acquire_many Semaphore::try_acquire Semaphore::try_acquire_many"
+    Election        [Y, Y, Y, Y, Y, Y, N, Y] "Election::campaign Election::run_while_leader"
+    Extension       [Y, N, Y, N, Y, Y, N, N] "LockGuard::extend WriteGuard::extend"
+    Resumption      [Y, Y, Y, N, Y, Y, N, Y] "Client::resume Client::resume_writer"
+    Downgrade       [Y, Y, Y, N, N, N, N, N] "WriteGuard::downgrade"
+    Release         [Y, N, Y, N, N, N, N, N] "LockGuard::release LockGuards::release WriteGuard::release TermGuard::resign"
+    ForceRelease    [Y, N, Y, N, N, N, N, N] "Client::force_release Client::force_release_holder"
+    Inspection      [Y, N, Y, N, N, N, N, N] "Client::inspect Client::status Client::waiters Election::leader LeaderObserver::next RwLock::holders Semaphore::holders"
+    Resize          [Y, N, Y, N, N, Y, Y, N] "Semaphore::resize"
+    Read            [Y, N, Y, N, N, N, N, N] "Versioned::read Values::read Fenced::get Once::status UnknownRuns::next_page"
+    Create          [Y, N, Y, N, N, Y, Y, N] "Versioned::create"
+    Overwrite       [Y, N, Y, N, N, Y, Y, N] "Versioned::overwrite"
+    CompareAndSet   [Y, N, Y, N, N, Y, Y, N] "Versioned::compare_and_set"
+    Remove          [Y, N, Y, N, N, Y, Y, N] "Versioned::remove"
+    Update          [Y, N, Y, N, N, Y, Y, N] "Versioned::update Versioned::update_or"
+    UnchangedUpdate [Y, N, Y, N, N, Y, Y, N] "Versioned::update_option"
+    MultiKeyUpdate  [Y, N, Y, N, N, Y, Y, N] "Values::update"
+    GuardedUpdate   [Y, N, Y, N, N, Y, Y, N] "Values::update"
+    FencedWrite     [Y, N, Y, N, N, Y, Y, N] "Fenced::set"
+    Once            [Y, Y, Y, N, Y, Y, N, Y] "Once::run Once::try_run"
+    Reconciliation  [Y, Y, Y, N, Y, Y, N, Y] "Once::forget Once::forget_run Once::forget_unknown Once::resolve Once::resolve_run UnknownRun::forget UnknownRun::resolve"
+    Request         [Y, Y, Y, N, Y, Y, N, Y] ""
+    HealthCheck     [Y, Y, Y, N, Y, Y, N, N] "Client::check_health Client::doctor"
 }
