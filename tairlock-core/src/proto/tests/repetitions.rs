@@ -206,7 +206,7 @@ fn close_waits_for_no_repetition() {
     let mut owner = Owner::disrupted(20, TTL);
     owner.run(1_000);
     let manager = &mut owner.kept.manager;
-    assert!(matches!(manager.poll(at(2_000)), Step::Send { .. }));
+    assert!(matches!(manager.poll(at(2_000)), Step::Send { channel: LeaseChannel::Spare, .. }));
     assert!(!manager.owns(&token("0")) && !manager.owns(&token("19")));
     manager.close(at(2_000));
     assert!(manager.is_idle() && matches!(manager.poll(at(2_000)), Step::Done(())));

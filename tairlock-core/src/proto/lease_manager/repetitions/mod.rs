@@ -42,7 +42,7 @@ pub(super) struct Repetitions {
 /// A request in flight, which [`Repetitions::on_reply`] takes back.
 #[derive(Debug)]
 pub(super) struct Sent {
-    pub(super) node: Option<Address>,
+    node: Option<Address>,
     releases: Vec<Repetition>,
     at: Timestamp,
 }
