@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicU16, Ordering::Relaxed},
 };
 
-/// A shared counter of a client's new connections and failed operations.
+/// A shared counter of a client's new confirming connections and failed operations.
 ///
 /// Behind an endpoint or a proxy, these are the only signs of a failover.
 #[derive(Clone, Debug, Default)]
@@ -16,7 +16,7 @@ pub struct Disruptions(Arc<AtomicU16>);
 pub(super) struct Epoch(u16);
 
 impl Disruptions {
-    /// Records a new connection or a failed operation.
+    /// Records a new confirming connection or a failed operation.
     pub fn record(&self) {
         self.0.fetch_add(1, Relaxed);
     }
