@@ -191,7 +191,10 @@ fn watch_outlasts_unknown_replies_unless_it_begins_with_one() {
     let late = cli.output(&["watch", "job", "--timeout", "30s"]);
     assert!(late.code == Some(125) && late.stderr.contains("something new"), "{late:?}");
     proxy.heal();
-    assert!(watch.line().ends_with("job: free, 0 waiting"));
+    // A query asks for the waiters and then for the holders, and the errors can end between them.
+    let line = watch.line();
+    let line = if line.ends_with("job: free, - waiting") { watch.line() } else { line };
+    assert!(line.ends_with("job: free, 0 waiting"), "{line}");
 }
 
 /// It took the only server that it could reach for the whole quorum.
