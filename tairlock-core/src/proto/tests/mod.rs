@@ -14,7 +14,6 @@ mod properties;
 mod queue_hints;
 mod releases;
 mod renewals;
-mod repetitions;
 mod requests;
 #[cfg(tairlock_shuttle)]
 mod schedules;
