@@ -6,6 +6,8 @@
 pub(crate) struct Effects {
     /// Whether the lease is that of a run under `once`, or of an idempotent request.
     pub(crate) is_run: bool,
+    /// Whether no failover can lose the end of that run any more.
+    pub(crate) has_confirmed_end: bool,
     pub(crate) phase: Phase,
     /// Whether a write of a value has committed.
     pub(crate) has_committed: bool,

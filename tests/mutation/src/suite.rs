@@ -77,6 +77,7 @@ static SUITES: &[Suite] = &[
             "seeded::",
             "troubles::",
             "replica_waits::",
+            "lost_releases::",
             "unconfirmed_ends::",
             "silent_member::",
             "unknown_errors::",

@@ -37,6 +37,11 @@ impl History {
         times.get(times.len() / 2).copied().unwrap_or_default()
     }
 
+    /// Returns the duration of the call that `began` then, if it has succeeded.
+    pub fn duration_of(&self, began: Duration) -> Option<Duration> {
+        self.calls.iter().find(|it| it.began == began)?.end.clone()?.ok()
+    }
+
     /// Describes what has failed in `span`, if anything has.
     pub fn failure(&self, span: &Range<Duration>) -> Option<String> {
         let mut failed = self.calls(span).filter_map(|it| match &it.end {

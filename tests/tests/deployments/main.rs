@@ -16,6 +16,7 @@ mod failover;
 mod fixtures;
 mod health;
 mod hidden_replicas;
+mod lost_releases;
 #[cfg(feature = "tls")]
 mod pem;
 mod plain_url;

@@ -3,12 +3,14 @@
 #[cfg(feature = "test-util")]
 mod by_key;
 mod detach;
+pub mod disruptions;
 mod extension;
 pub mod grant;
 pub mod node_queue;
 mod release;
 mod releases;
 mod renewal;
+mod repetitions;
 mod steps;
 mod ticket;
 mod transfer;
@@ -21,12 +23,14 @@ use std::{
     time::Duration,
 };
 
+use disruptions::{Disruptions, Epoch};
 use extension::Extensions;
 use foldhash::HashMap;
 use grant::ReleasePlan;
 use node_queue::{NodeLookup, NodeQueue};
 use releases::Releases;
 use renewal::RenewalContext;
+use repetitions::Repetitions;
 use ticket::TicketObserver;
 use watch::Watches;
 
@@ -61,6 +65,8 @@ pub struct LeaseManager<R> {
     /// The number of renewed leases by TTL.
     ttls: BTreeMap<Ttl, usize>,
     releases: Releases<R>,
+    /// `None` if no replica can be promoted, or if the client is closing.
+    repetitions: Option<Repetitions>,
     exit: Option<Arc<ExitBarrier>>,
     /// The timers, by due time: at most one for each lease.
     timers: BTreeSet<(Timestamp, u64)>,
@@ -111,6 +117,7 @@ enum InFlight {
         sent: Timestamp,
     },
     Releases(releases::Sent),
+    Repetitions(repetitions::Sent),
 }
 
 impl<R: Clone> LeaseManager<R> {
@@ -127,6 +134,7 @@ impl<R: Clone> LeaseManager<R> {
             leases: HashMap::default(),
             ttls: BTreeMap::new(),
             releases: Releases::new(limit),
+            repetitions: None,
             exit: None,
             timers: BTreeSet::new(),
             nodes: BTreeMap::new(),
@@ -154,6 +162,12 @@ impl<R: Clone> LeaseManager<R> {
         lookup: impl Fn(&Key) -> Option<Address> + Send + Sync + 'static,
     ) -> Self {
         Self { node_lookup: Some(NodeLookup(Arc::new(lookup))), ..self }
+    }
+
+    /// Lets the releases of confirmed locks be repeated after `disruptions`.
+    #[must_use]
+    pub(crate) fn with_disruptions(self, disruptions: Option<Disruptions>) -> Self {
+        Self { repetitions: disruptions.map(Repetitions::new), ..self }
     }
 
     /// Sets the client's callers, which know whether the deployment has queues.
@@ -202,12 +216,23 @@ impl<R: Clone> LeaseManager<R> {
         let lease = Lease::new(key, token, fence, valid_until, limit, timers, observer);
         if let Some(confirm) = confirm {
             lease.record_confirm(confirm);
+            let node = self.node_of(lease.key());
+            if let Some(repetitions) = &mut self.repetitions {
+                repetitions.on_confirmed(node, sent);
+            }
         }
         let due = if renew { sent + ttl.renew_after() } else { valid_until };
         let id = self.id();
         let due = due.min(lease.valid_until());
         let retain_until = hold.min.map(|min| now + min);
-        let plan = ReleasePlan { was_queued, repeats: partial, retain_until, is_repeated: false };
+        let epoch = confirm.and_then(|_| self.epoch());
+        let plan = ReleasePlan {
+            was_queued,
+            repeats: partial,
+            retain_until,
+            epoch,
+            ..ReleasePlan::default()
+        };
         let kept = lease.clone();
         let managed = ManagedLease {
             lease: kept,
@@ -257,7 +282,8 @@ impl<R: Clone> LeaseManager<R> {
     /// Closes the manager: every lease is released, and so is every token of a caller that waits. A lease whose body still runs is
     /// renewed until its guard ends. The machine is done when the last release is complete.
     pub fn close(&mut self, now: Timestamp) {
-        (self.closing, self.watches) = (true, None);
+        (self.closing, self.watches, self.repetitions) = (true, None, None);
+        self.in_flight.retain(|_, request| !matches!(request, InFlight::Repetitions(_)));
         self.releases.close(now);
         for id in self.lease_ids() {
             if !self.leases[&id].lease.close(&mut self.notices) {
@@ -291,6 +317,7 @@ impl<R: Clone> LeaseManager<R> {
         self.has_progress
             || self.timers.first().is_some_and(|&(at, _)| at < self.next_wakeup)
             || self.releases.next_timer() < self.next_wakeup
+            || self.repetitions.as_ref().is_some_and(|it| it.next_review() < self.next_wakeup)
             || self.watches.as_ref().is_some_and(|watches| watches.wakeup() < self.next_wakeup)
             || self.keys.next_withdrawal() < self.next_wakeup
             || (self.closing && self.is_idle())
@@ -354,6 +381,11 @@ impl<R: Clone> LeaseManager<R> {
         }
         self.notices.drop_later(managed.lease.clone());
         Some(managed)
+    }
+
+    /// Returns the present epoch; `None` if the client repeats no release.
+    fn epoch(&self) -> Option<Epoch> {
+        self.repetitions.as_ref().map(Repetitions::epoch)
     }
 
     fn node_of(&self, key: &Key) -> Option<Address> {

@@ -14,6 +14,9 @@ pub enum LeaseChannel<R> {
     Node(Option<Address>),
     /// The same connections, to only those members of a quorum that have missed a release.
     Members(MemberSet),
+    /// The pool of confirmed renewals, for repetitions. A blocking client has one connection for
+    /// releases, on which they would delay a release that a caller waits for.
+    Spare,
     /// The connection that carried an acquire.
     Acquire(R),
     /// The client's tracking connection. No other request may wait for one on it.

@@ -34,7 +34,11 @@ impl<R: Clone> LeaseManager<R> {
             self.timers.pop_first();
         }
         let lookup = self.node_lookup.as_ref();
-        self.releases.collect(|key| lookup.and_then(|lookup| lookup.0(key)), now);
+        let node_of = |key: &_| lookup.and_then(|lookup| lookup.0(key));
+        self.releases.collect(node_of, now);
+        if let Some(repetitions) = &mut self.repetitions {
+            repetitions.review(node_of, now);
+        }
     }
 
     /// Returns the next request: renewals first, for whichever node.
@@ -76,9 +80,13 @@ impl<R: Clone> StateMachine for LeaseManager<R> {
             self.recent_due = Timestamp::NEVER;
         }
         let watch = self.watches.as_ref().map(Watches::wakeup);
+        let repetition = self.repetitions.as_ref().map(|it| it.wakeup(now));
         let latest = self.recent_due.min(self.keys.next_withdrawal());
-        self.next_wakeup =
-            timer.into_iter().chain(watch).fold(latest.min(releases), Timestamp::min);
+        self.next_wakeup = timer
+            .into_iter()
+            .chain(watch)
+            .chain(repetition)
+            .fold(latest.min(releases), Timestamp::min);
         self.has_progress = false;
         Step::Wait(self.next_wakeup)
     }
@@ -88,8 +96,22 @@ impl<R: Clone> StateMachine for LeaseManager<R> {
         self.has_progress |= self.on_watched_read(id, &reply, now);
         let Some(in_flight) = self.in_flight.remove(&id) else { return };
         self.has_progress = true;
+        let lookup = self.node_lookup.as_ref();
+        let node_of = |key: &_| lookup.and_then(|lookup| lookup.0(key));
         match in_flight {
-            InFlight::Releases(sent) => self.releases.on_reply(sent, reply, now, &mut self.notices),
+            InFlight::Releases(sent) => {
+                let remember = |release| {
+                    if let Some(repetitions) = &mut self.repetitions {
+                        repetitions.remember(release, node_of);
+                    }
+                };
+                self.releases.on_reply(sent, reply, remember, now, &mut self.notices);
+            }
+            InFlight::Repetitions(sent) => {
+                if let Some(repetitions) = &mut self.repetitions {
+                    repetitions.on_reply(sent, reply, node_of, now);
+                }
+            }
             InFlight::Renewals { node, of, fences, sent } => {
                 if let Some(queue) = self.nodes.get_mut(&node) {
                     queue.renewals_in_flight -= 1;

@@ -32,6 +32,8 @@ impl<R: Clone> LeaseManager<R> {
             // A late renewal could shorten the time of the next holder.
             && !managed.extensions.has_unanswered()
             && plan.retain_until.is_none()
+            // The next holder's release has the same token, and may be repeated.
+            && !plan.awaits_end(lease)
             && tenure.transfers < MAX_TRANSFERS
             && now.since(tenure.since) < MAX_TENURE
             && now + ttl.as_duration() / 2 < lease.valid_until()

@@ -14,6 +14,7 @@ mod properties;
 mod queue_hints;
 mod releases;
 mod renewals;
+mod repetitions;
 mod requests;
 #[cfg(tairlock_shuttle)]
 mod schedules;

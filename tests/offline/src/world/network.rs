@@ -15,7 +15,7 @@ use tairlock_core::{
         backend::{Backend, Call, Connection, ConnectionRole, SharedConnection},
     },
     op::{Op, PubSubChannel},
-    proto::{ConfirmSequence, Invalidation, OnInvalidation, callers::QueueSupport},
+    proto::{ConfirmSequence, Disruptions, Invalidation, OnInvalidation, callers::QueueSupport},
 };
 use tokio::sync::oneshot;
 
@@ -38,11 +38,20 @@ pub(super) struct Route {
     /// Whether each request has a connection to itself, as in the pool of a blocking client.
     is_pooled: bool,
     open: Mutex<HashMap<ConnectionRole, SharedConnection>>,
+    /// Each confirmed request opens a connection here, so the checkers see a repetition of every
+    /// release that allows one.
+    disruptions: Disruptions,
 }
 
 impl Route {
     pub(super) fn new(process: Process, server: usize, is_pooled: bool) -> Self {
-        Self { process, server, is_pooled, open: Mutex::default() }
+        Self {
+            process,
+            server,
+            is_pooled,
+            open: Mutex::default(),
+            disruptions: Disruptions::default(),
+        }
     }
 
     fn connect(
@@ -51,6 +60,7 @@ impl Route {
         on_push: Option<OnInvalidation>,
     ) -> Result<Link, BackendError> {
         let (process, number) = (self.process.clone(), self.server);
+        self.disruptions.record();
         if now() < server(number, |it| it.down_until) {
             return Err(BackendError::new(BackendErrorKind::Unreachable, "connection refused"));
         }
@@ -99,6 +109,10 @@ impl Backend for Route {
             on_push(Invalidation::Subscribed);
             Ok(Arc::new(Subscription(link)) as SharedConnection)
         })
+    }
+
+    fn disruptions(&self) -> Option<Disruptions> {
+        Some(self.disruptions.clone())
     }
 
     fn queue_support(&self) -> QueueSupport {

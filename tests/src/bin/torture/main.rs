@@ -60,6 +60,10 @@ struct Arguments {
     /// through so many rounds of each fault.
     #[arg(long, value_name = "ROUNDS", conflicts_with_all = ["payments", "transfers", "plant", "json", "check"])]
     failovers: Option<usize>,
+    /// Gives each of those payments a waiting duplicate that reruns an unknown outcome, and checks
+    /// that released locks are free long before their TTL.
+    #[arg(long, requires = "failovers")]
+    duplicates: bool,
     /// The settings of a payment service that this program has started.
     #[arg(long, hide = true)]
     service: Option<String>,
@@ -91,7 +95,12 @@ fn main() -> ExitCode {
         return if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     if let Some(rounds) = arguments.failovers {
-        let is_clean = payments::failovers::run(rounds, seed(&arguments), &arguments.only);
+        let is_clean = payments::failovers::run(
+            rounds,
+            seed(&arguments),
+            &arguments.only,
+            arguments.duplicates,
+        );
         return if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     if let Some(transfers) = arguments.transfers {

@@ -33,7 +33,7 @@ use crate::{
     },
     op::{Op, PubSubChannel, Response},
     proto::{
-        Address, ClusterRequest, NodeRequest, OnInvalidation, SlotRange, Topology,
+        Address, ClusterRequest, Disruptions, NodeRequest, OnInvalidation, SlotRange, Topology,
         callers::QueueSupport,
     },
 };
@@ -276,6 +276,10 @@ impl Backend for ClusterBackend {
             }
             Ok(Arc::new(listener) as SharedConnection)
         })
+    }
+
+    fn disruptions(&self) -> Option<Disruptions> {
+        Some(self.0.settings.disruptions.clone())
     }
 
     fn queue_support(&self) -> QueueSupport {

@@ -17,7 +17,7 @@ use crate::{
         },
     },
     op::PubSubChannel,
-    proto::{Address, OnInvalidation, Redirects, callers::QueueSupport},
+    proto::{Address, Disruptions, OnInvalidation, Redirects, callers::QueueSupport},
 };
 
 /// One server until its first redirect, and from then on the cluster that it is the seed of.
@@ -64,6 +64,10 @@ impl Backend for ServerOrCluster {
         on_invalidation: OnInvalidation,
     ) -> BoxFuture<'_, Result<SharedConnection, BackendError>> {
         self.current().subscribe(channel, on_invalidation)
+    }
+
+    fn disruptions(&self) -> Option<Disruptions> {
+        self.server.disruptions()
     }
 
     fn queue_support(&self) -> QueueSupport {

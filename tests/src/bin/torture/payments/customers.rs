@@ -136,8 +136,13 @@ pub(super) fn send(
 ) -> io::Result<TcpStream> {
     // Under the lock, so that no request goes to a port that its instance has given up.
     let addresses = addresses.lock().expect("no panic");
-    let mut stream = TcpStream::connect(addresses[random.below(addresses.len())])?;
+    let stream = TcpStream::connect(addresses[random.below(addresses.len())])?;
     drop(addresses);
+    request(stream, payment)
+}
+
+/// Sends the request for `payment` on `stream`.
+pub(super) fn request(mut stream: TcpStream, payment: u64) -> io::Result<TcpStream> {
     stream.set_read_timeout(Some(HANG_TIMEOUT))?;
     let path = if Route::of(payment) == Route::Layer { "layer" } else { "once" };
     let request = format!(

@@ -11,6 +11,7 @@ use tairlock_offline::random::Random;
 use super::{
     audit::Audit,
     fleet::Fleet,
+    holders::Holders,
     log::{DebitResult, Entry, Log, Route},
     servers::{
         Fault, Outcome, Servers, TAG, cluster::InCluster, endpoint::BehindEndpoint,
@@ -31,6 +32,9 @@ const TIMES: Times = Times {
     connect: None,
     bank_delay: Duration::from_millis(250),
 };
+
+/// The TTL with `--duplicates`. No lock expires during a round, so only a release can free it.
+const LONG_TTL: Duration = Duration::from_secs(130);
 
 struct Deployment {
     name: &'static str,
@@ -82,19 +86,23 @@ const CALM: Duration = Duration::from_secs(2);
 /// Plays `rounds` rounds of each fault whose name, such as `cluster: crash`, contains `only`.
 /// Returns whether the recommended forms have lost nothing, and have always resumed.
 #[expect(clippy::print_stdout, reason = "the result")]
-pub(crate) fn run(rounds: usize, seed: u64, only: &str) -> bool {
+pub(crate) fn run(rounds: usize, seed: u64, only: &str, duplicates: bool) -> bool {
     let names: Vec<_> = DEPLOYMENTS.iter().flat_map(Deployment::faults).map(|it| it.0).collect();
     if !names.iter().any(|name| name.contains(only)) {
         println!("no fault is called {only:?}; choose one of {names:?}");
         return false;
     }
     let (kinds, mut is_clean) = (shuffled(SERVERS, &mut Random::new(seed)), true);
-    for deployment in &DEPLOYMENTS {
+    for mut deployment in DEPLOYMENTS {
+        if duplicates {
+            // The controls promise neither a single payment nor free keys.
+            deployment.forms = &deployment.forms[deployment.forms.len() - 1..];
+        }
         let faults: Vec<_> = deployment.faults().filter(|it| it.0.contains(only)).collect();
         let mut totals: Vec<Option<Audit>> = deployment.forms.iter().map(|_| None).collect();
         for kind in kinds.iter().cycle().take(rounds) {
             for (name, fault) in &faults {
-                let audits = deployment.play(*kind, *fault).unwrap_or_else(|error| {
+                let audits = deployment.play(*kind, *fault, duplicates).unwrap_or_else(|error| {
                     println!("{name}; {}; FAILED: {error}", kind.0);
                     is_clean = false;
                     Vec::new()
@@ -122,36 +130,46 @@ impl Deployment {
     }
 
     /// Returns the audit of each form, and what its customers have noticed.
-    fn play(&self, kind: Kind, fault: Fault) -> Outcome<Vec<(Audit, String)>> {
+    fn play(&self, kind: Kind, fault: Fault, duplicates: bool) -> Outcome<Vec<(Audit, String)>> {
         let (mut servers, folder) = ((self.start)(kind, fault)?, history_folder()?);
+        let (ttl, mishaps, instances) = if duplicates {
+            (LONG_TTL, Mishaps::Duplicates, 2)
+        } else {
+            (TIMES.ttl, Mishaps::None, 1)
+        };
         let open = |form: &&str| {
             let settings = Settings {
                 url: servers.url(),
                 prefix: format!("{TAG}{form}:"),
                 form: (*form).into(),
                 log: folder.path().join(form),
-                times: TIMES,
-                mishaps: Mishaps::None,
+                times: Times { ttl, ..TIMES },
+                mishaps,
             };
-            (Traffic::default(), Fleet::start(settings.clone(), 1), settings)
+            (Traffic::default(), Fleet::start(settings.clone(), instances), settings)
         };
         let shops: Vec<_> = self.forms.iter().map(open).collect();
         let await_service = |since| {
             shops.iter().try_for_each(|(traffic, _, it)| traffic.await_service(&it.form, since))
         };
         let is_over = AtomicBool::new(false);
-        let began = thread::scope(|scope| -> Outcome<_> {
+        let holders = duplicates.then(|| Holders::new(&shops[0].2));
+        let (began, freed) = thread::scope(|scope| -> Outcome<_> {
             let _stop = Stop(&is_over);
             shops.iter().for_each(|(traffic, fleet, _)| traffic.spawn(scope, fleet, &is_over));
+            holders.iter().for_each(|it| it.spawn(scope, &is_over));
             await_service(Instant::now() + CALM)?;
             let began = Instant::now();
             servers.inject(fault)?;
-            await_service(Instant::now() + CALM)?;
-            Ok(began)
+            let ended = Instant::now();
+            await_service(ended + CALM)?;
+            let resumed = shops[0].0.first_success(ended).unwrap_or(ended);
+            Ok((began, holders.as_ref().map(|it| it.await_free_keys(resumed)).transpose()?))
         })?;
+        let freed = freed.map(|it| format!(", keys free within {it:.1?}")).unwrap_or_default();
         let results = shops.iter().map(|(traffic, _, settings)| {
             let (failed, pause) = (traffic.failures(), traffic.longest_pause(began).as_secs_f64());
-            Ok((audit(settings)?, format!("{failed} failed, longest pause {pause:.1} s")))
+            Ok((audit(settings)?, format!("{failed} failed, longest pause {pause:.1} s{freed}")))
         });
         results.collect()
     }
@@ -164,6 +182,7 @@ fn audit(settings: &Settings) -> Outcome<Audit> {
     let debited = Log::read(&settings.log).into_iter().filter_map(|entry| match entry {
         Entry::DebitEnded { result: DebitResult::Refused, .. } => None,
         Entry::DebitEnded { payment, .. } if Route::of(payment).runs_once() => Some(payment),
+        Entry::Charged { payment, .. } if settings.mishaps == Mishaps::Duplicates => Some(payment),
         _ => None,
     });
     let fleet = Fleet::start(Settings { form: "none".into(), ..settings.clone() }, 1);

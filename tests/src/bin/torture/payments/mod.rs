@@ -7,6 +7,7 @@ mod books;
 mod customers;
 pub(crate) mod failovers;
 mod fleet;
+mod holders;
 mod log;
 pub(crate) mod outages;
 mod servers;

@@ -15,7 +15,7 @@ use axum::{
     routing::post,
 };
 use tairlock::{Error, run_once};
-use tairlock_axum::{Idempotency, IdempotencyLayer, LockRejection, RequestOutcome};
+use tairlock_axum::{Idempotency, IdempotencyLayer, LockRejection, OnIncomplete, RequestOutcome};
 use tairlock_tests::HANG_TIMEOUT;
 use tokio::{
     net::TcpListener,
@@ -65,7 +65,10 @@ pub(crate) async fn serve(settings: Settings) {
         wait: times.wait.unwrap_or(Duration::from_secs(3)),
         mishaps,
     }));
-    let requests = Idempotency::new(service.books.client.clone()).ttl(times.ttl);
+    let mut requests = Idempotency::new(service.books.client.clone()).ttl(times.ttl);
+    if service.reruns() {
+        requests = requests.on_incomplete(OnIncomplete::Rerun);
+    }
     let layer = IdempotencyLayer::new(times.wait.into_iter().fold(requests, Idempotency::wait));
     let app = Router::new()
         .route("/once/{payment}", post(by_attribute))
@@ -132,23 +135,23 @@ fn key(payment: u64) -> String {
 }
 
 impl Service {
-    #[run_once(key = key(payment), ttl = self.times.ttl, wait = self.wait, using = self.books.client)]
+    #[run_once(key = key(payment), ttl = self.times.ttl, wait = self.wait, rerun_unknown = self.reruns(), using = self.books.client)]
     async fn pay(&self, payment: u64) -> Result<String, Failure> {
         self.call_bank(payment).await
     }
 
-    #[run_once(key = key(payment), ttl = self.times.ttl, wait = self.wait, on_cancel = finish, using = self.books.client)]
+    #[run_once(key = key(payment), ttl = self.times.ttl, wait = self.wait, rerun_unknown = self.reruns(), on_cancel = finish, using = self.books.client)]
     async fn pay_to_the_end(&'static self, payment: u64) -> Result<String, Failure> {
         self.call_bank(payment).await
     }
 
-    #[run_once(key = key(payment), ttl = self.times.ttl, wait = self.wait, using = self.books.blocking)]
+    #[run_once(key = key(payment), ttl = self.times.ttl, wait = self.wait, rerun_unknown = self.reruns(), using = self.books.blocking)]
     fn pay_blocking(&self, payment: u64) -> Result<String, Failure> {
         pause(self.times.bank_delay);
         let attempt = self.authorise()?;
         if self.mishaps == Mishaps::FailingBodies {
             self.books.book_blocking(payment, attempt).map_err(|_| self.failed_midway(payment))?;
-        } else {
+        } else if !self.reruns() {
             self.books.debit_blocking(payment)?;
         }
         let receipt = self.charge(payment, attempt);
@@ -163,7 +166,9 @@ impl Service {
             tokio::time::sleep(self.times.bank_delay).await;
             let attempt = self.authorise()?;
             if self.mishaps != Mishaps::FailingBodies {
-                self.books.debit(payment).await?;
+                if !self.reruns() {
+                    self.books.debit(payment).await?;
+                }
             } else if Route::of(payment) != Route::Layer {
                 // Under the layer, the handler itself would have to say what this error means.
                 self.books.book(payment, attempt).await.map_err(|_| self.failed_midway(payment))?;
@@ -177,6 +182,10 @@ impl Service {
         charged
     }
 
+    fn reruns(&self) -> bool {
+        self.mishaps == Mishaps::Duplicates
+    }
+
     fn failed_midway(&self, payment: u64) -> Failure {
         self.log.append(&Entry::FailedMidway { payment });
         Failure::Midway
@@ -184,7 +193,7 @@ impl Service {
 
     /// Returns the time until the bank replies, which leaves the customer time to disconnect if that is due.
     fn reply_delay(&self, payment: u64) -> Duration {
-        if self.mishaps == Mishaps::None {
+        if matches!(self.mishaps, Mishaps::None | Mishaps::Duplicates) {
             return Duration::ZERO;
         }
         let Some(cue) = self.log.cue_to_disconnect(payment) else { return self.times.bank_delay };
@@ -201,7 +210,9 @@ impl Service {
 
     fn charge(&self, payment: u64, attempt: u64) -> String {
         let process = process::id();
-        let receipt = format!("{process}-{attempt}");
+        // A large result is written again only after seconds, so a release could overtake it.
+        let width = if self.reruns() && attempt % 2 == 1 { 20_000 } else { 0 };
+        let receipt = format!("{process}-{attempt:0width$}");
         self.log.append(&Entry::Charged { payment, process, receipt: receipt.clone() });
         receipt
     }

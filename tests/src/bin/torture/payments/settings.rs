@@ -34,6 +34,9 @@ pub(super) enum Mishaps {
     None,
     /// The bank declines or replies late, and bodies fail midway.
     FailingBodies,
+    /// Each request also reaches a second instance, and unknown outcomes are rerun. Runs make no
+    /// debit, so their end is the first write that a fault meets.
+    Duplicates,
     /// The planted fault: the service removes the records of some payments that it has made.
     ForgottenRecords,
 }

@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    net::{SocketAddr, TcpStream},
     sync::{
         Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -10,10 +11,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tairlock_offline::random::Random;
-
 use super::{
-    customers::send,
+    customers::request,
     fleet::Fleet,
     log::Route,
     pause,
@@ -22,6 +21,16 @@ use super::{
 
 /// The pause of a customer after a payment. After a bare update, it is four times as long.
 const INTERVAL: Duration = Duration::from_millis(100);
+
+/// Sends a payment to all instances at once, and a bare update to one. Returns the first instance's
+/// response when all have answered.
+fn pay(instances: &[SocketAddr], payment: u64) -> io::Result<String> {
+    let count = if Route::of(payment).runs_once() { instances.len() } else { 1 };
+    let streams = instances[..count].iter().map(|it| request(TcpStream::connect(it)?, payment));
+    let streams = streams.collect::<io::Result<Vec<_>>>()?;
+    let responses = streams.into_iter().map(io::read_to_string);
+    Ok(responses.collect::<io::Result<Vec<_>>>()?.swap_remove(0))
+}
 
 #[derive(Default)]
 pub(super) struct Traffic {
@@ -39,14 +48,13 @@ impl Traffic {
         is_over: &'a AtomicBool,
     ) {
         for (nth, first) in (0..).zip(Route::FIRSTS) {
-            let (route, addresses) = (Route::of(first), fleet.addresses());
+            let (route, addresses) =
+                (Route::of(first), fleet.addresses().lock().expect("no panic").clone());
             scope.spawn(move || {
                 pause(INTERVAL * nth);
                 for payment in (first..).step_by(Route::STEP).take_while(|_| !is_over.load(Relaxed))
                 {
-                    match send(&addresses, payment, &mut Random::new(payment))
-                        .and_then(io::read_to_string)
-                    {
+                    match pay(&addresses, payment) {
                         Ok(response) if response.starts_with("HTTP/1.1 200") => {
                             self.served.lock().expect("no panic").push((route, Instant::now()));
                         }
@@ -68,6 +76,11 @@ impl Traffic {
             let failures = self.failures.lock().expect("no panic");
             format!("{error} under `{form}`; the last failure was {:?}", failures.last()).into()
         })
+    }
+
+    /// Returns the time of the first success `since` then.
+    pub(super) fn first_success(&self, since: Instant) -> Option<Instant> {
+        self.served.lock().expect("no panic").iter().map(|it| it.1).find(|at| *at > since)
     }
 
     pub(super) fn failures(&self) -> usize {

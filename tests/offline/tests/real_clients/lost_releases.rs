@@ -1,0 +1,216 @@
+//! A failover loses releases. Their owner repeats them, but never before the end of a run is back.
+
+use std::{cell::Cell, rc::Rc, time::Duration};
+
+use futures_util::future::{join, join3, join4};
+use tairlock::{BackendError, Confirm, Error};
+use tairlock_core::op::Op;
+use tairlock_offline::world::{
+    Event, Faults, Machine, Server, now, observe_all, server, set_faults, simulate, sleep,
+    sleep_until, timeout,
+};
+
+use crate::ms;
+
+const TTL: Duration = ms(130_000);
+const FAILOVER: Duration = ms(9_000);
+
+fn machines(confirm: Confirm) -> [Machine; 2] {
+    server(0, Server::replicate);
+    ["owner", "other"].map(|name| Machine::with(name, |it| it.confirm(confirm)))
+}
+
+fn cut_replica() {
+    server(0, |it| it.is_replaced = true);
+}
+
+fn cut_replica_before(is_lost: fn(&Op) -> bool) {
+    observe_all(move |event| {
+        if now() < FAILOVER && matches!(event, Event::Arrived(it) if is_lost(&it.op)) {
+            cut_replica();
+        }
+    });
+}
+
+const fn is_release(op: &Op) -> bool {
+    matches!(op, Op::Release { .. } | Op::Leave { .. })
+}
+
+const fn is_of_record(op: &Op) -> bool {
+    matches!(op, Op::Value(_))
+}
+
+/// Promotes the replica, and keeps `owner` busy with another lock for half a minute.
+async fn fail_over(owner: &Machine) {
+    sleep_until(FAILOVER).await;
+    server(0, |it| it.fail_over(ms(2_000)));
+    for _ in 0..15 {
+        _ = owner.client.lock("other").wait(ms(10_000)).acquire().await;
+        sleep(ms(2_000)).await;
+    }
+}
+
+async fn is_locked(machine: &Machine) -> bool {
+    machine.client.inspect("k").await.expect("a reply").is_some()
+}
+
+#[test]
+fn repetitions_free_every_kind_of_lock_and_spare_the_next_holders() {
+    for seed in 0..10 {
+        simulate(seed, async {
+            let [owner, _] = machines(Confirm::replicas(1));
+            let (client, wait) = (&owner.client, ms(25_000));
+            let acquire = async || {
+                let lock = client.lock("k").ttl(TTL).wait(wait).acquire().await?;
+                let permit = client.semaphore("s", 1).ttl(TTL).wait(wait).acquire().await?;
+                let writer = client.rw_lock("rw").ttl(TTL).wait(wait).write().await?;
+                Ok::<_, Error>((lock, permit, writer.downgrade().await?))
+            };
+            let first = acquire().await.expect("free locks");
+            cut_replica();
+            drop(first);
+            sleep_until(FAILOVER).await;
+            server(0, |it| it.fail_over(ms(2_000)));
+            let (lock, permit, reader) = acquire().await.expect("locks that were released");
+            sleep(TTL).await;
+            assert!(lock.is_held() && permit.is_held() && reader.is_held());
+        });
+    }
+}
+
+#[test]
+fn undone_grant_blocks_neither_its_waiter_nor_later_callers() {
+    for confirm in [Confirm::replicas(1), Confirm::replicas(1).timeout(ms(500))] {
+        simulate(0, async move {
+            let [owner, other] = machines(confirm);
+            let first = other.client.lock("k").acquire().await.expect("a free lock");
+            let strand = async {
+                sleep(ms(1_000)).await;
+                // The replica gets the waiter's grant too late, and never gets its rollback.
+                server(0, |it| it.replica_distance = Some(ms(3_000)));
+                _ = first.release().await.expect("a release");
+                cut_replica_before(is_release);
+                sleep_until(FAILOVER).await;
+                server(0, |it| it.replica_distance = None);
+                fail_over(&owner).await;
+            };
+            let wait =
+                async { owner.client.lock("k").ttl(TTL).wait(ms(30_000)).acquire().await.is_ok() };
+            assert_eq!(join(wait, strand).await.0, confirm == Confirm::replicas(1));
+            assert!(!is_locked(&other).await);
+        });
+    }
+}
+
+/// A release that was repeated before the result let the waiting duplicate pay again.
+#[test]
+fn waiting_duplicate_gets_the_result_that_a_failover_has_lost() {
+    for (seed, size) in (0..20).zip([1, 20_000].into_iter().cycle()) {
+        simulate(seed, async move {
+            let ([owner, other], runs) = (machines(Confirm::replicas(1)), Cell::new(0));
+            let pay = async |machine: &Machine, from| {
+                sleep_until(ms(from)).await;
+                let body = |_| async {
+                    runs.set(runs.get() + 1);
+                    sleep(ms(1_000)).await;
+                    Ok::<_, Error>("x".repeat(size))
+                };
+                let once = machine.client.once::<String>("k").ttl(TTL).wait(2 * TTL);
+                once.rerun_unknown(true).run(body).await.expect("a result");
+            };
+            let cut = async {
+                sleep(ms(800)).await;
+                cut_replica();
+            };
+            join4(pay(&owner, 0), pay(&other, 400), cut, fail_over(&owner)).await;
+            assert_eq!((runs.get(), now() < ms(45_000)), (1, true), "seed {seed}");
+        });
+    }
+}
+
+/// The ways in which a record is left before the release of its lock.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum End {
+    Result,
+    Undo,
+    Forgotten,
+    /// The body is cancelled, so there is nothing to write.
+    Missing,
+}
+
+/// Leaves the record of `k` with `end`. From then on, the replica misses the first operation that
+/// `is_lost`, and all later ones.
+async fn run(owner: &Machine, end: End, is_lost: fn(&Op) -> bool) {
+    let once = |machine: &Machine| machine.client.once::<u32>("k").ttl(TTL);
+    let body = |_| async {
+        if end != End::Forgotten {
+            cut_replica_before(is_lost);
+        }
+        match end {
+            End::Result => Ok(7),
+            End::Undo => Err(Error::Closed),
+            End::Forgotten | End::Missing => std::future::pending().await,
+        }
+    };
+    let earlier = Machine::new("earlier");
+    let runner = if end == End::Forgotten { &earlier } else { owner };
+    _ = timeout(ms(3_000), once(runner).run(body)).await;
+    if end == End::Forgotten {
+        sleep(ms(100)).await;
+        cut_replica_before(is_lost);
+        assert!(once(owner).forget().await.expect("the primary has forgotten it"));
+    }
+}
+
+/// Lets the new primary refuse all records, so that a lost end is given up.
+async fn refuse_records() {
+    sleep_until(FAILOVER).await;
+    let refuse = |server: &mut Server, op: &Op| match op {
+        Op::Value(_) => Err(BackendError::from_server("NOPERM", "this user has no records")),
+        _ => server.apply(op),
+    };
+    server(0, |it| it.wrapper = Some(Rc::new(refuse)));
+}
+
+#[test]
+fn release_after_a_confirmed_or_missing_end_is_repeated() {
+    for end in [End::Result, End::Undo, End::Forgotten, End::Missing] {
+        simulate(0, async move {
+            let [owner, other] = machines(Confirm::replicas(1));
+            run(&owner, end, is_release).await;
+            fail_over(&owner).await;
+            assert!(!is_locked(&other).await, "{end:?}");
+        });
+    }
+}
+
+#[test]
+fn release_after_an_end_that_is_given_up_is_never_repeated() {
+    for end in [End::Result, End::Undo, End::Forgotten] {
+        simulate(0, async move {
+            let [owner, other] = machines(Confirm::replicas(1));
+            join3(run(&owner, end, is_of_record), refuse_records(), fail_over(&owner)).await;
+            assert!(is_locked(&other).await, "{end:?}");
+        });
+    }
+}
+
+/// The next local caller would get the token of the run, and repeat its own release of it.
+#[test]
+fn lease_of_an_unconfirmed_end_is_not_transferred() {
+    simulate(0, async {
+        // Only a lease of a few milliseconds is transferred.
+        set_faults(Faults { latency: Duration::from_micros(50), ..Faults::default() });
+        let [owner, other] = machines(Confirm::replicas(1).timeout(ms(1)));
+        server(0, |it| it.replica_distance = Some(Duration::ZERO));
+        let next = async {
+            while !server(0, |it| it.is_replaced) {
+                sleep(Duration::from_micros(100)).await;
+            }
+            _ = owner.client.lock("k").ttl(TTL).acquire().await;
+        };
+        join4(run(&owner, End::Undo, is_of_record), next, refuse_records(), fail_over(&owner))
+            .await;
+        assert!(is_locked(&other).await);
+    });
+}
