@@ -79,6 +79,7 @@ static SUITES: &[Suite] = &[
             "replica_waits::",
             "lost_releases::",
             "unconfirmed_ends::",
+            "unconfirmed_results::",
             "silent_member::",
             "unknown_errors::",
             "locks::waiting::absent_waiter",

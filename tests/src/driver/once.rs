@@ -23,6 +23,8 @@ pub struct OnceOptions {
     pub wait: Duration,
     /// See the driver's `Once`.
     pub rerun_unknown: bool,
+    /// The TTL of the lock, unless it is the client's.
+    pub ttl: Option<Duration>,
 }
 
 impl OnceOptions {
@@ -30,7 +32,7 @@ impl OnceOptions {
     #[must_use]
     pub fn new(key: impl AsRef<[u8]>) -> Self {
         let (key, keep) = (key.as_ref().to_vec(), Duration::from_secs(3_600));
-        Self { key, keep, wait: HANG_TIMEOUT, rerun_unknown: false }
+        Self { key, keep, wait: HANG_TIMEOUT, rerun_unknown: false, ttl: None }
     }
 }
 
@@ -45,6 +47,7 @@ macro_rules! methods {
             let $this = self;
             let once = $client.once_with(&options.key, Codec::BYTES).keep(options.keep);
             let once = once.wait(options.wait).rerun_unknown(options.rerun_unknown);
+            let once = options.ttl.into_iter().fold(once, |once, ttl| once.ttl(ttl));
             let body = |attempt| {
                 let $result = body(attempt);
                 $output

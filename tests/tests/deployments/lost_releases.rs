@@ -1,14 +1,20 @@
 //! A primary without its replica acknowledges releases, and the replica is promoted.
 
+use std::time::Duration;
+
 use tairlock::{Confirm, ReleaseOutcome};
 use tairlock_tests::{
-    driver::{Driver, LockOptions, Part},
+    driver::{Config, Driver, LockOptions, OnceOptions, Part},
     real_time::wait_until,
+    server::Server,
 };
 
 use crate::{degrading::send, for_either_driver, take, troubles::Relayed};
 
-for_either_driver!(busy_owner_frees_its_released_locks_on_the_new_primary);
+for_either_driver!(
+    busy_owner_frees_its_released_locks_on_the_new_primary,
+    unconfirmed_result_is_back_before_its_lock_is_free
+);
 
 /// Those locks stayed for their whole TTL.
 fn busy_owner_frees_its_released_locks_on_the_new_primary(driver: &dyn Driver) {
@@ -29,11 +35,41 @@ fn busy_owner_frees_its_released_locks_on_the_new_primary(driver: &dyn Driver) {
     let released = ["plain", "fenced", "writer"];
     assert_eq!(stored(&released), 3);
 
-    it.proxy.retarget(new.addr());
-    send(it.servers.primary(), &format!("REPLICAOF 127.0.0.1 {}", new.port()));
-    it.proxy.cut();
+    lead_to_the_replica(&it);
     drop(take(&*client, &lock("other")));
     wait_until("the released locks are free", || stored(&released) == 0);
     assert_eq!(kept.release().expect("a release"), ReleaseOutcome::Released);
     wait_until("no reader is left", || stored(&["shared"]) == 0);
+}
+
+/// A release that was sent at once could reach the new primary before the result.
+fn unconfirmed_result_is_back_before_its_lock_is_free(driver: &dyn Driver) {
+    let it = Relayed::start();
+    let (owner, new) = (it.client(driver, Confirm::replicas(1)), it.servers.replica(0));
+    let ttl = Some(Duration::from_secs(600));
+    let options = OnceOptions { rerun_unknown: true, ttl, ..OnceOptions::new("k") };
+    let receipt = b"receipt".to_vec();
+    let paid = owner.once(&options, &mut |_| {
+        it.servers.promote(0).expect("promoted");
+        Ok(receipt.clone())
+    });
+    assert_eq!(paid.expect("a result").as_ref(), Some(&receipt));
+    let is_locked = |server: &Server| -> bool {
+        redis::cmd("EXISTS").arg("k").query(&mut server.cli()).expect("EXISTS")
+    };
+    assert!(is_locked(it.servers.primary()));
+
+    lead_to_the_replica(&it);
+    let duplicate = driver.connect(&Config::patient(it.proxy.url())).expect("a client");
+    let replayed = duplicate.once(&options, &mut |_| panic!("a second payment"));
+    assert_eq!(replayed.expect("a replay"), Some(receipt));
+    wait_until("the lock is free", || !is_locked(new));
+}
+
+/// Moves all connections to the promoted replica, which the old primary then follows.
+fn lead_to_the_replica(it: &Relayed) {
+    let new = it.servers.replica(0);
+    it.proxy.retarget(new.addr());
+    send(it.servers.primary(), &format!("REPLICAOF 127.0.0.1 {}", new.port()));
+    it.proxy.cut();
 }

@@ -1,6 +1,6 @@
 //! A failover loses releases. Their owner repeats them, but never before the end of a run is back.
 
-use std::{cell::Cell, rc::Rc, time::Duration};
+use std::{rc::Rc, time::Duration};
 
 use futures_util::future::{join, join3, join4};
 use tairlock::{BackendError, Confirm, Error};
@@ -12,15 +12,15 @@ use tairlock_offline::world::{
 
 use crate::ms;
 
-const TTL: Duration = ms(130_000);
+pub(crate) const TTL: Duration = ms(130_000);
 const FAILOVER: Duration = ms(9_000);
 
-fn machines(confirm: Confirm) -> [Machine; 2] {
+pub(crate) fn machines(confirm: Confirm) -> [Machine; 2] {
     server(0, Server::replicate);
     ["owner", "other"].map(|name| Machine::with(name, |it| it.confirm(confirm)))
 }
 
-fn cut_replica() {
+pub(crate) fn cut_replica() {
     server(0, |it| it.is_replaced = true);
 }
 
@@ -50,7 +50,7 @@ async fn fail_over(owner: &Machine) {
     }
 }
 
-async fn is_locked(machine: &Machine) -> bool {
+pub(crate) async fn is_locked(machine: &Machine) -> bool {
     machine.client.inspect("k").await.expect("a reply").is_some()
 }
 
@@ -98,32 +98,6 @@ fn undone_grant_blocks_neither_its_waiter_nor_later_callers() {
                 async { owner.client.lock("k").ttl(TTL).wait(ms(30_000)).acquire().await.is_ok() };
             assert_eq!(join(wait, strand).await.0, confirm == Confirm::replicas(1));
             assert!(!is_locked(&other).await);
-        });
-    }
-}
-
-/// A release that was repeated before the result let the waiting duplicate pay again.
-#[test]
-fn waiting_duplicate_gets_the_result_that_a_failover_has_lost() {
-    for (seed, size) in (0..20).zip([1, 20_000].into_iter().cycle()) {
-        simulate(seed, async move {
-            let ([owner, other], runs) = (machines(Confirm::replicas(1)), Cell::new(0));
-            let pay = async |machine: &Machine, from| {
-                sleep_until(ms(from)).await;
-                let body = |_| async {
-                    runs.set(runs.get() + 1);
-                    sleep(ms(1_000)).await;
-                    Ok::<_, Error>("x".repeat(size))
-                };
-                let once = machine.client.once::<String>("k").ttl(TTL).wait(2 * TTL);
-                once.rerun_unknown(true).run(body).await.expect("a result");
-            };
-            let cut = async {
-                sleep(ms(800)).await;
-                cut_replica();
-            };
-            join4(pay(&owner, 0), pay(&other, 400), cut, fail_over(&owner)).await;
-            assert_eq!((runs.get(), now() < ms(45_000)), (1, true), "seed {seed}");
         });
     }
 }
