@@ -31,6 +31,14 @@ impl Lease {
         self.0.holder.rest();
     }
 
+    /// Ends the watch of the holder's task, whose body has ended before the lease. A later loss
+    /// would wake a watch that nobody polls, and a test's clock would wait for it.
+    pub(crate) fn unwatch(&self) {
+        let waker = self.lock().waker.take();
+        drop(waker);
+        self.end_watch();
+    }
+
     fn poll_holder(&self, cx: &Context<'_>) -> Poll<LossReason> {
         if let Some(reason) = self.holder_state().loss_after(None) {
             return Poll::Ready(reason);

@@ -6,7 +6,7 @@ use tairlock::{BackendErrorKind, Client, Confirm, Error, testing::TestStore};
 use tairlock_tests::Server;
 use tairlock_tower::{
     Idempotency, Problem, Rejection,
-    idempotency::{Admission, Fingerprint},
+    idempotency::{Admission, Completion, Fingerprint, OnIncomplete},
 };
 
 use crate::start_server;
@@ -86,4 +86,24 @@ async fn other_fingerprint_under_once_is_the_clients_mistake() {
         async |cents| once.clone().fingerprint(cents).run(|_| async { Ok::<_, Error>(()) }).await;
     pay("30").await.expect("it runs");
     assert_eq!(Problem::from_error(&pay("31").await.expect_err("another amount")).status, 422);
+}
+
+/// The loss of the lease woke the finished handler's watch, and the test's clock waited for it.
+#[tokio::test]
+async fn lease_of_an_unconfirmed_response_can_expire_in_a_test() {
+    let store = TestStore::new();
+    store.replicate();
+    let client = store.machine_with("shop", |it| it.confirm(Confirm::replicas(1)));
+    let requests = Idempotency::new(client.clone()).on_incomplete(OnIncomplete::Rerun);
+    let request = async {
+        let admitted = requests.admit("k".into(), Fingerprint::new("POST", "/", None, b"")).await;
+        let Ok(Admission::Execute(mut execution)) = admitted else { panic!("a new request") };
+        execution.begin().await.expect("a record");
+        execution.run(async { store.set_replicas(0) }).await.expect("a held lock");
+        execution.complete(Completion::TooLarge).await.expect("a record");
+    };
+    store.run(request).await;
+    store.advance(LONG / 3).await;
+    store.set_replicas(1);
+    assert!(store.run(client.shutdown(LONG)).await);
 }

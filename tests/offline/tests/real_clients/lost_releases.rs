@@ -137,7 +137,7 @@ async fn run(owner: &Machine, end: End, is_lost: fn(&Op) -> bool) {
 }
 
 /// Lets the new primary refuse all records, so that a lost end is given up.
-async fn refuse_records() {
+pub(crate) async fn refuse_records() {
     sleep_until(FAILOVER).await;
     let refuse = |server: &mut Server, op: &Op| match op {
         Op::Value(_) => Err(BackendError::from_server("NOPERM", "this user has no records")),

@@ -1,4 +1,4 @@
-//! A result that the replicas lack keeps its lock, so that no duplicate finds *begun* without it.
+//! With `rerun_unknown`, a result that the replicas lack keeps its lock against duplicates.
 
 use std::{cell::Cell, time::Duration};
 
@@ -7,9 +7,11 @@ use tairlock::{Confirm, Error};
 use tairlock_offline::world::{Machine, now, server, simulate, sleep, sleep_until};
 
 use crate::{
-    lost_releases::{TTL, cut_replica, is_locked, machines},
+    lost_releases::{TTL, cut_replica, is_locked, machines, refuse_records},
     ms,
 };
+
+const LARGE: usize = 1 << 20;
 
 /// Returns how often two callers pay if the replica misses the result, and is promoted at `failover`.
 async fn payments(size: usize, ttl: Duration, failover: Duration) -> u32 {
@@ -32,7 +34,7 @@ async fn payments(size: usize, ttl: Duration, failover: Duration) -> u32 {
     };
     join3(pay(&owner, 0), pay(&other, 400), fail_over).await;
     // A large result has long pauses, and one attempt meets the old primary's broken connection.
-    let limit = if size == 1 { ms(5_000) } else { ms(30_000) };
+    let limit = if size < LARGE { ms(7_000) } else { ms(30_000) };
     assert!(now() < failover + limit, "the duplicate has waited until {:?}", now());
     runs.get()
 }
@@ -42,7 +44,7 @@ async fn payments(size: usize, ttl: Duration, failover: Duration) -> u32 {
 #[test]
 fn duplicate_pays_nothing_whenever_the_failover_comes() {
     for at in (2_000..2_030).chain([900, 1_500, 2_500, 9_000]) {
-        for (seed, size) in (0..6).zip([1, 20_000].into_iter().cycle()) {
+        for (seed, size) in (0..6).zip([1, 100_000].into_iter().cycle()) {
             let runs = simulate(seed, payments(size, TTL, ms(at)));
             assert_eq!(runs, 1, "seed {seed}, {size} bytes, a failover at {at} ms");
         }
@@ -52,7 +54,13 @@ fn duplicate_pays_nothing_whenever_the_failover_comes() {
 /// The lock would expire on the new primary in the pause between two copies.
 #[test]
 fn lock_is_renewed_until_a_large_result_is_back() {
-    assert_eq!(simulate(0, payments(20_000, ms(12_000), ms(7_000))), 1);
+    assert_eq!(simulate(0, payments(LARGE, ms(12_000), ms(7_000))), 1);
+}
+
+/// Growing pauses let the lease expire on a healthy primary before the next attempt.
+#[test]
+fn medium_result_is_back_soon_after_a_late_failover() {
+    assert_eq!(simulate(0, payments(20_000, ms(60_000), ms(54_000))), 1);
 }
 
 /// Ends a run of `k` with `result` while the replica is silent.
@@ -61,7 +69,7 @@ async fn run_without_replica(owner: &Machine, result: Result<u32, Error>) -> Res
         cut_replica();
         result
     };
-    owner.client.once::<u32>("k").ttl(TTL).run(body).await
+    owner.client.once::<u32>("k").ttl(TTL).rerun_unknown(true).run(body).await
 }
 
 #[test]
@@ -112,6 +120,20 @@ fn lock_ends_with_its_ttl_if_the_replica_never_returns() {
         let [owner, other] = machines(Confirm::replicas(1));
         run_without_replica(&owner, Ok(7)).await.expect("a result");
         sleep(TTL).await;
+        assert!(!is_locked(&other).await);
+    });
+}
+
+#[test]
+fn result_that_is_given_up_leaves_its_lock_to_the_ttl() {
+    simulate(0, async {
+        let [owner, other] = machines(Confirm::replicas(1));
+        run_without_replica(&owner, Ok(7)).await.expect("a result");
+        refuse_records().await;
+        server(0, |it| it.fail_over(ms(2_000)));
+        sleep_until(TTL - ms(1_000)).await;
+        assert!(is_locked(&other).await);
+        sleep(ms(2_000)).await;
         assert!(!is_locked(&other).await);
     });
 }
