@@ -135,7 +135,7 @@ fn of_runs(runs: Runs) -> &'static str {
 fn of_next(next: &Next) -> &'static str {
     match next {
         Next::RunsAlone => "runs the body",
-        Next::RunsAfterTtl => "waits for up to one TTL, because the release was lost",
+        Next::RunsAfterTtl => "waits for up to one TTL, unless the release is repeated",
         Next::Overlaps => "**runs the body at the same time**",
         Next::Replays => "gets the stored result",
         Next::Unknown => "finds an unknown outcome",
