@@ -95,14 +95,16 @@ async fn lease_of_an_unconfirmed_response_can_expire_in_a_test() {
     store.replicate();
     let client = store.machine_with("shop", |it| it.confirm(Confirm::replicas(1)));
     let requests = Idempotency::new(client.clone()).on_incomplete(OnIncomplete::Rerun);
-    let request = async {
+    let server = store.clone();
+    let request = async move {
         let admitted = requests.admit("k".into(), Fingerprint::new("POST", "/", None, b"")).await;
         let Ok(Admission::Execute(mut execution)) = admitted else { panic!("a new request") };
         execution.begin().await.expect("a record");
-        execution.run(async { store.set_replicas(0) }).await.expect("a held lock");
+        execution.run(async { server.set_replicas(0) }).await.expect("a held lock");
         execution.complete(Completion::TooLarge).await.expect("a record");
     };
-    store.run(request).await;
+    // The clock does not wait for the task that moves it.
+    store.run(tokio::spawn(request)).await.expect("no panic");
     store.advance(LONG / 3).await;
     store.set_replicas(1);
     assert!(store.run(client.shutdown(LONG)).await);
