@@ -210,7 +210,7 @@ impl Service {
 
     fn charge(&self, payment: u64, attempt: u64) -> String {
         let process = process::id();
-        // A large result is written again only after seconds, so a release could overtake it.
+        // A large result is written again only after a pause, so a release could overtake it.
         let width = if self.reruns() && attempt % 2 == 1 { 20_000 } else { 0 };
         let receipt = format!("{process}-{attempt:0width$}");
         self.log.append(&Entry::Charged { payment, process, receipt: receipt.clone() });
