@@ -59,6 +59,12 @@ fn gap_after_a_run_of_offers_is_followed_by_an_offer() {
 }
 
 #[test]
+fn offer_that_reports_a_gap_is_followed_by_no_other() {
+    let script = [("EVALSHA", Reply::Int(4)), ("EVALSHA", Reply::Int(4))];
+    assert_eq!(run(CommandSet::Valkey, &leave(), &script), Ok(Response::Released));
+}
+
+#[test]
 fn first_refusal_is_reported_unless_a_later_error_is_of_another_kind() {
     let release = |first, last| {
         let script = [("CAD", error(first)), no_queue(), ("EVALSHA", error(last)), no_queue()];
