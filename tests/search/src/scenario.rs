@@ -42,6 +42,8 @@ pub struct Scenario {
     pub works: Vec<Work>,
     /// The calls in a second. They arrive at random, whether or not earlier ones have ended.
     pub rate: u32,
+    /// Whether the seed has drawn a load of 20 or more calls a second, and not light work.
+    pub is_loaded: bool,
     pub ttl: Duration,
     pub wait: Duration,
     /// Whether each client also wants to lead: by an election, or on a quorum by a lock.
@@ -66,6 +68,7 @@ impl Scenario {
             setup: Setup::PLAIN,
             works: Work::ALL.into(),
             rate: 10,
+            is_loaded: false,
             ttl: ms(10_000),
             wait: ms(3_000),
             has_leader: false,
@@ -145,6 +148,7 @@ impl Scenario {
     /// Many calls of one kind on keys of their own, which a slow or a small server may not carry.
     fn draw_load(&mut self, it: &mut Random) {
         use Work::{Lock, Payment, Read, Transfer, Update};
+        self.is_loaded = true;
         let work = it.pick(&[Lock, Lock, Lock, Payment, Payment, Update, Transfer, Read]);
         self.works = vec![if self.members > 1 { Lock } else { work }];
         (self.clients, self.rate) = (it.pick(&[1, 1, 2, 4]), it.pick(&[20, 30, 45, 70, 110]));
