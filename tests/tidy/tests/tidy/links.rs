@@ -11,8 +11,8 @@ const UNOWNED: &str = "github.com/tairlock";
 const PROBLEM_TYPE: &str =
     r#""type":"https://github.com/tairlock/tairlock/blob/main/docs/guide/handlers.md#"#;
 
-/// The folders that are for contributors. The built book has none of their pages.
-const BESIDE_THE_BOOK: [&str; 2] = ["docs/design/", "docs/benchmarks/"];
+/// The folders whose pages few users need. The built book has none of them.
+const BESIDE_THE_BOOK: [&str; 3] = ["docs/design/", "docs/benchmarks/", "docs/archive/"];
 
 /// The folder whose blocks of Rust form one project, which `tests/packages` builds and runs.
 const TUTORIAL: &str = "tutorial/";
