@@ -38,20 +38,16 @@ mod readme_tower {}
 mod attribute_distributed_lock {}
 
 #[cfg(doctest)]
-#[doc = include_str!("../tairlock-macros/src/docs/distributed_lock_expansions.md")]
-mod attribute_distributed_lock_expansions {}
-
-#[cfg(doctest)]
 #[doc = include_str!("../tairlock-macros/src/docs/optimistic_retry.md")]
 mod attribute_optimistic_retry {}
 
 #[cfg(doctest)]
-#[doc = include_str!("../tairlock-macros/src/docs/optimistic_retry_expansions.md")]
-mod attribute_optimistic_retry_expansions {}
-
-#[cfg(doctest)]
 #[doc = include_str!("../tairlock-macros/src/docs/run_once.md")]
 mod attribute_run_once {}
+
+#[cfg(doctest)]
+#[doc = include_str!("design/expansions.md")]
+mod design_expansions {}
 
 #[cfg(doctest)]
 #[doc = include_str!("guide/databases.md")]
@@ -88,6 +84,10 @@ mod guide_locks {}
 #[cfg(doctest)]
 #[doc = include_str!("guide/migration.md")]
 mod guide_migration {}
+
+#[cfg(doctest)]
+#[doc = include_str!("guide/once.md")]
+mod guide_once {}
 
 #[cfg(doctest)]
 #[doc = include_str!("guide/operations.md")]

@@ -20,21 +20,27 @@ use crate::syntax::{
     validate::{Errors, InvalidItem},
 };
 
-#[cfg_attr(not(doctest), doc = include_str!("docs/distributed_lock.md"))]
-#[cfg_attr(not(doctest), doc = include_str!("docs/distributed_lock_expansions.md"))]
+// The pages link to the types of `tairlock` and `tairlock-sync`, so only those crates show them.
+// They read the pages from the compiled crate, in which `doc` is not set.
+#[cfg_attr(
+    doc,
+    doc = "Runs a function under a distributed lock. See `tairlock::distributed_lock`."
+)]
+#[cfg_attr(not(doc), doc = include_str!("docs/distributed_lock.md"))]
 #[proc_macro_attribute]
 pub fn distributed_lock(args: TokenStream, item: TokenStream) -> TokenStream {
     expand(DISTRIBUTED_LOCK, args.into(), item.into()).into()
 }
 
-#[cfg_attr(not(doctest), doc = include_str!("docs/optimistic_retry.md"))]
-#[cfg_attr(not(doctest), doc = include_str!("docs/optimistic_retry_expansions.md"))]
+#[cfg_attr(doc, doc = "Updates a stored value atomically. See `tairlock::optimistic_retry`.")]
+#[cfg_attr(not(doc), doc = include_str!("docs/optimistic_retry.md"))]
 #[proc_macro_attribute]
 pub fn optimistic_retry(args: TokenStream, item: TokenStream) -> TokenStream {
     expand(OPTIMISTIC_RETRY, args.into(), item.into()).into()
 }
 
-#[cfg_attr(not(doctest), doc = include_str!("docs/run_once.md"))]
+#[cfg_attr(doc, doc = "Runs a function once per key. See `tairlock::run_once`.")]
+#[cfg_attr(not(doc), doc = include_str!("docs/run_once.md"))]
 #[proc_macro_attribute]
 pub fn run_once(args: TokenStream, item: TokenStream) -> TokenStream {
     expand(RUN_ONCE, args.into(), item.into()).into()

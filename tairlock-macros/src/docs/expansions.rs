@@ -1,9 +1,6 @@
 //! The expansions in the documentation are current. `EXPANSIONS=overwrite` renews them.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::fs;
 
 use proc_macro2::{TokenStream, TokenTree};
 
@@ -12,19 +9,8 @@ use crate::{
     syntax::attribute_order::{self, DISTRIBUTED_LOCK, OPTIMISTIC_RETRY},
 };
 
-/// A page that shows expansions.
-struct Page {
-    path: &'static str,
-    /// The number of expansions on the page.
-    expansions: usize,
-    /// The tokens that an expansion may add to a body. Every build of every user parses them.
-    max_added_tokens: usize,
-}
-
-const PAGES: [Page; 2] = [
-    Page { path: "src/docs/distributed_lock_expansions.md", expansions: 6, max_added_tokens: 260 },
-    Page { path: "src/docs/optimistic_retry_expansions.md", expansions: 2, max_added_tokens: 320 },
-];
+/// The page that shows the expansions.
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/design/expansions.md");
 
 /// Returns the name and the arguments of the attribute at the start of `source`, and the function.
 fn split_attribute(source: &str) -> (String, TokenStream, TokenStream) {
@@ -68,7 +54,8 @@ fn renew(text: &str) -> (String, Vec<String>) {
     // Every second piece is code. Of two pieces of code, the second is the expansion of the first.
     for (nth, piece) in text.split("```").enumerate() {
         let lines = |is_hidden: bool| {
-            let lines = piece.lines().filter(|line| line.starts_with("# ") == is_hidden);
+            // The first line names the language.
+            let lines = piece.lines().skip(1).filter(|line| line.starts_with("# ") == is_hidden);
             lines.fold(String::new(), |all, line| all + line + "\n")
         };
         match nth % 4 {
@@ -76,7 +63,7 @@ fn renew(text: &str) -> (String, Vec<String>) {
             3 => {
                 let hidden = lines(true);
                 let expansion = format(&expand(sources.last().expect("a function")));
-                out.push_str(&format!("```\n{hidden}{expansion}```"));
+                out.push_str(&format!("```rust\n{hidden}{expansion}```"));
                 continue;
             }
             _ => {}
@@ -88,35 +75,26 @@ fn renew(text: &str) -> (String, Vec<String>) {
     (out, sources)
 }
 
-fn read(page: &Page) -> (PathBuf, String) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(page.path);
-    let text = fs::read_to_string(&path).expect("the page");
-    (path, text)
-}
-
 #[test]
 fn documented_expansions_are_current() {
-    for page in PAGES {
-        let (path, text) = read(&page);
-        let (renewed, sources) = renew(&text);
-        assert_eq!(sources.len(), page.expansions);
-        if std::env::var_os("EXPANSIONS").is_some_and(|value| value == "overwrite") {
-            fs::write(&path, renewed).expect("the page");
-        } else {
-            assert_eq!(text, renewed, "EXPANSIONS=overwrite renews the page");
-        }
+    let text = fs::read_to_string(PAGE).expect("the page");
+    let (renewed, sources) = renew(&text);
+    assert_eq!(sources.len(), 8);
+    if std::env::var_os("EXPANSIONS").is_some_and(|value| value == "overwrite") {
+        fs::write(PAGE, renewed).expect("the page");
+    } else {
+        assert_eq!(text, renewed, "EXPANSIONS=overwrite renews the page");
     }
 }
 
+/// Every build of every user parses the tokens that an expansion adds to a body.
 #[test]
 fn expansion_adds_few_tokens() {
-    for page in PAGES {
-        let max = page.max_added_tokens;
-        for source in renew(&read(&page).1).1 {
-            let (_, _, function) = split_attribute(&source);
-            let added = count_tokens(expand(&source)) - count_tokens(function);
-            assert!(added <= max, "{added} tokens are added, the limit is {max}: {source}");
-        }
+    for source in renew(&fs::read_to_string(PAGE).expect("the page")).1 {
+        let (name, _, function) = split_attribute(&source);
+        let max = if name == DISTRIBUTED_LOCK { 260 } else { 320 };
+        let added = count_tokens(expand(&source)) - count_tokens(function);
+        assert!(added <= max, "{added} tokens are added, the limit is {max}: {source}");
     }
 }
 

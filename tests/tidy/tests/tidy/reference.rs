@@ -78,7 +78,9 @@ fn attributes_describe_their_options_as_the_book_does() {
     let in_book = rows(&book);
     let mut count = 0;
     for file in files("tairlock-macros/src/docs", ".md") {
-        let options = file.text.split("\n# ").filter(|section| section.starts_with("Options\n"));
+        // The attributes' pages link to types, as in [`Lease`].
+        let page = file.text.replace("[`", "`").replace("`]", "`");
+        let options = page.split("\n# ").filter(|section| section.starts_with("Options\n"));
         for row in options.flat_map(rows) {
             count += 1;
             assert!(in_book.contains(&row), "{}: options.md has no row {row:?}", file.path);
