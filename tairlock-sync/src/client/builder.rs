@@ -24,17 +24,19 @@ type UserPool = std::convert::Infallible;
 /// The largest `pool_size`. r2d2 reserves memory for all connections at once.
 const MAX_POOL_SIZE: usize = 1_000_000;
 
-/// Builds a [`Client`]. Begin with [`Client::builder`].
+/// Builds a [`Client`] with options. Begin with [`Client::builder`].
 ///
-/// ```
+/// Choose one *target*, which says where the server is, such as [`env`](Self::env) or
+/// [`url`](Self::url). Then set any options, and end with [`build`](Self::build) or
+/// [`build_lazy`](Self::build_lazy).
+///
+/// ```no_run
 /// # fn main() -> Result<(), tairlock_sync::Error> {
 /// let client = tairlock_sync::Client::builder()
-///     .in_memory() // or .url("redis://…")
-///     .prefix("billing:")
-///     .label("worker-3")
+///     .prefix("billing:") // unless TAIRLOCK_PREFIX is set
+///     .env() // TAIRLOCK_URL, TAIRLOCK_CONFIRM and the other variables
 ///     .build()?;
-/// let guard = client.lock("7").acquire()?;
-/// assert_eq!(guard.key().as_bytes(), b"billing:7");
+/// let guard = client.lock("lock:7").acquire()?; // the key is `billing:lock:7`
 /// # Ok(()) }
 /// ```
 #[derive(Default)]
@@ -72,8 +74,13 @@ pub(crate) struct BuildContext {
 }
 
 impl Client {
-    /// Returns a client of an embedded server inside this process: for tests, examples, and programs that run on one
-    /// machine. It shares nothing with any other client; its clones do.
+    /// Returns a client that needs no server, for tests and examples.
+    ///
+    /// **Its locks protect only one process**, and only among the clones of this client. They do
+    /// not exclude another process, even on the same machine.
+    ///
+    /// This client follows the real clock. If an async test pauses tokio's clock, use
+    /// `TestStore::with_tokio_time` instead, from the feature `test-util` of the crate `tairlock`.
     #[must_use]
     pub fn in_memory() -> Self {
         let backend = Arc::new(MemoryBackend::new(Arc::default()));
@@ -87,13 +94,14 @@ impl Client {
 }
 
 impl ClientBuilder {
-    /// Sets the target: an embedded server inside this process.
+    /// Sets the target: a store inside this process, for tests. Its locks do not exclude other
+    /// processes.
     pub fn in_memory(self) -> Self {
         self.in_memory_with(Arc::default())
     }
 
-    /// As [`ClientBuilder::in_memory`], with a store that is shared with other clients of this process, or with a test
-    /// that examines it.
+    /// Sets the target: an in-memory store that you provide. Use it to let several clients in one
+    /// process share their locks, or to examine the store in a test.
     pub fn in_memory_with(self, store: Arc<SharedStore>) -> Self {
         self.with_target(Box::new(|context| match context.user_pool {
             Some(_) => Err(ConfigError::Builder("a client in memory has no pool")),
@@ -107,15 +115,20 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the readable part of tokens, which identifies the holder to a person who inspects a key: 1 to
-    /// [`Label::MAX_LEN`](crate::Label::MAX_LEN) bytes. Defaults to `host:pid`; with `None`, a token is a bare UUID.
+    /// Sets the name under which this client appears when somebody inspects a lock: 1 to
+    /// [`Label::MAX_LEN`](crate::Label::MAX_LEN) bytes.
+    ///
+    /// Defaults to `host:pid`. The label is part of the token that the client stores in a lock's
+    /// key. With `None`, that token is only a UUID.
     pub fn label<Form>(mut self, label: impl IntoLabel<Form>) -> Self {
         self.config.label = Some(label.into_label());
         self
     }
 
-    /// Sets how long a command waits for its reply; never more than a third of the lock's TTL. Defaults to 1 s; more than
-    /// a day counts as a day.
+    /// Sets how long a command waits for its reply. Defaults to 1 s, and a value above one day
+    /// counts as one day.
+    ///
+    /// A lock's commands never wait longer than a third of that lock's TTL.
     pub const fn response_timeout(mut self, timeout: Duration) -> Self {
         self.config.timeouts.response = timeout;
         self
@@ -140,54 +153,96 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the commands that the client uses. Defaults to [`CommandSet::Detect`]: each new connection finds out which commands
-    /// the server has. Set another one for a proxy that closes connections at commands that it does not know.
+    /// Sets which commands the client uses. Defaults to [`CommandSet::Detect`], with which each new
+    /// connection finds out which commands the server has.
+    ///
+    /// Change this only if a proxy closes the connection when it receives a command that it does
+    /// not know.
     pub const fn command_set(mut self, command_set: CommandSet) -> Self {
         self.config.command_set = command_set;
         self
     }
 
-    /// Sets which replicas must acknowledge a grant, and every renewal, before it counts. It applies to every lock of
-    /// this client that sets nothing else ([`Lock::confirm`](crate::Lock::confirm)). Defaults to none.
+    /// Makes every lock wait until replicas have a copy of it. **Set this if your server has
+    /// replicas.** Defaults to no confirmation.
     ///
-    /// It also covers the records of `once` and of idempotent requests, and what their bodies write
-    /// through this client. [`confirm_writes`](Self::confirm_writes) extends it to other writes.
+    /// Redis replies before its replicas have a write. If the primary fails at that moment, the
+    /// promoted replica does not know your lock, and grants it to a second holder. With `confirm`,
+    /// an acquire or a renewal counts only after the replicas have acknowledged it.
+    ///
+    /// Choose the value by your deployment. The number in each value is the number of replicas that
+    /// one primary has. [`Client::doctor`] reports the value that fits your servers.
+    ///
+    /// | Deployment | In code | As `TAIRLOCK_CONFIRM` |
+    /// |---|---|---|
+    /// | sentinels, with two replicas | [`Confirm::connected_of(2)`](Confirm::connected_of) | `connected-of:2` |
+    /// | a cluster, with one replica per primary | [`Confirm::degrading(1)`](Confirm::degrading) | `degrading:1` |
+    /// | one managed endpoint, with one replica | [`Confirm::degrading_after(1, grace)`](Confirm::degrading_after) | `degrading:1:60s`, with `TAIRLOCK_TTL=130s` |
+    /// | any other server with one replica, such as Tair; locks fail while that replica is down | [`Confirm::replicas(1)`](Confirm::replicas) | `1` |
+    ///
+    /// ```no_run
+    /// use tairlock_sync::{Client, Confirm};
+    ///
+    /// # fn main() -> Result<(), tairlock_sync::Error> {
+    /// let builder = Client::builder().env().confirm(Confirm::replicas(1));
+    /// let client = builder.confirm_writes(true).build()?;
+    /// let guard = client.lock("lock:prices").acquire()?; // The replica has the lock too.
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// The setting also covers the records of `once` and of idempotent requests, and the values
+    /// that their bodies write through this client. To confirm all other writes of values too, set
+    /// [`confirm_writes`](Self::confirm_writes). A single lock can override the setting with
+    /// [`Lock::confirm`](crate::Lock::confirm).
     pub const fn confirm(mut self, confirm: Confirm) -> Self {
         self.config.confirm = Some(confirm);
         self
     }
 
-    /// Sets whether the client's [`confirm`](Self::confirm) also covers writes outside of runs:
-    /// versioned values, multi-key and guarded updates, fenced values, and `resize`. A value's own
-    /// [`confirm`](crate::Versioned::confirm) wins. Without `confirm`, it has no effect.
+    /// Sets whether writes of values also wait for the replicas that [`confirm`](Self::confirm)
+    /// names. Without `confirm`, this option has no effect.
     ///
-    /// Defaults to `false`, so a failover may lose such a write after it has returned. A client
-    /// with `confirm` that has not called this warns once, at its first such write.
+    /// Defaults to `false`, so a failover can lose an update that has already returned `Ok`. If you
+    /// set `confirm` but never call this method, the client logs one warning at its first
+    /// unconfirmed write.
     ///
-    /// With `true`, a restricted user needs the key pattern `~{*}:tairlock:barrier:*`.
+    /// The option covers versioned values, multi-key and guarded updates, fenced values, and a
+    /// semaphore's `resize`. Writes inside a run of `once` are confirmed even without it. A value's
+    /// own [`confirm`](crate::Versioned::confirm) overrides the client's setting.
+    ///
+    /// With `true`, an ACL user with restricted keys also needs the key pattern
+    /// `~{*}:tairlock:barrier:*`.
     pub const fn confirm_writes(mut self, confirms: bool) -> Self {
         self.config.confirm_writes = Some(confirms);
         self
     }
 
-    /// Sets the TTL of every lock, run and election that sets none itself: 10 s to 1 h. Defaults
-    /// to 10 s. Building fails with [`ConfigError::Setting`] for any other value.
+    /// Sets the TTL of every lock, run and election that does not set its own: 10 s to 1 h.
+    /// Defaults to 10 s. For any other value, building fails with [`ConfigError::Setting`].
     ///
-    /// A lock's `max_hold` caps it. A lock with `renew(false)` keeps 10 s, because its TTL limits
-    /// its work. Choose a TTL of which two thirds outlast a failover of your deployment.
+    /// The TTL is how long a lock outlives its last renewal, so a crashed holder blocks other
+    /// callers for up to this long. Locks cannot be renewed during a failover. Set the TTL to more
+    /// than 1.5 times your longest failover: above 30 s for a failover of 20 s.
+    ///
+    /// Two options of a lock shorten this TTL. A lock with a shorter `max_hold` uses its `max_hold`
+    /// as its TTL, down to 10 s. A lock with `renew(false)` always uses 10 s, because its TTL is
+    /// the time limit of its work.
     pub const fn ttl(mut self, ttl: Duration) -> Self {
         self.config.ttl = Some(ttl);
         self
     }
 
-    /// Sets how long the server keeps the last fence of a lock after its lease: 1 minute to 24 days. Defaults to 7 days.
+    /// Sets how long the server keeps a lock's last [fencing token](crate::Lock::fence) after the
+    /// lock has ended: 1 minute to 24 days. Defaults to 7 days.
     ///
-    /// The record takes about 230 bytes for each key that was locked with a [fence](crate::Lock::fence). Choose a shorter
-    /// time if each order or request has a key of its own. A fence is the server's time, so fences still increase after
-    /// the record has gone, unless the server's clock is set back by more than this time.
+    /// Each key that was locked with a fencing token takes about 230 bytes for this long. Choose a
+    /// shorter time if each order or request has its own key. Tokens keep increasing after the last
+    /// token has expired, because a token is based on the server's clock. That fails only if the
+    /// server's clock is set back by more than this retention time.
     ///
-    /// Behind twemproxy with several shards, the record is not renewed with its lease. If one term
-    /// of an election lasts longer than this time, `leader` no longer reports its number.
+    /// Behind twemproxy with several shards, renewing a lock does not extend this time. If one term
+    /// of an election lasts longer than the retention time there, `leader` no longer reports the
+    /// term's number.
     pub const fn fence_retention(mut self, retention: Duration) -> Self {
         self.config.fence_retention = Some(retention);
         self
@@ -208,14 +263,16 @@ impl ClientBuilder {
         })
     }
 
-    /// Returns the client without waiting for a connection, so that a service can start while its server is down.
+    /// Returns the client without connecting, so that a service can start while its server is down.
     ///
-    /// The first call connects, within its own time limit. Until the server is up, calls behave as in any outage: an acquire
-    /// retries within its `wait`, and then fails with a transient error. Mistakes that only the server can reveal, such as a wrong
-    /// password, also appear at the first call. Use [`Client::check_health`] to report readiness.
+    /// The first call on the client connects, within that call's own time limit. While the server
+    /// is down, an acquire retries for its `wait`, and then fails with a transient error. A wrong
+    /// password is also reported only at the first call, because only the server can check it. Use
+    /// [`Client::check_health`] to report whether the service is ready.
     ///
     /// # Errors
-    /// [`Error::Config`] if the address, an option, a variable or a file that a variable names is invalid.
+    /// [`Error::Config`] if the address, an option, a variable or a file that a variable names is
+    /// invalid.
     pub fn build_lazy(self) -> Result<Client, Error> {
         gate(|| {
             #[cfg(feature = "redis")]

@@ -8,17 +8,19 @@ use crate::{Client, ConfigError, Error, driver::report};
 
 static DEFAULT: OnceLock<Client> = OnceLock::new();
 
-/// Makes `client` the default of all attributes without `using`. Call it once, at start-up.
+/// Makes `client` the client of every attribute that has no `using` option. Call it once, at
+/// start-up.
 ///
-/// ```
+/// ```no_run
 /// # fn main() -> Result<(), tairlock_sync::Error> {
-/// tairlock_sync::set_default(tairlock_sync::Client::in_memory())?;
-/// assert!(tairlock_sync::default_client().is_ok());
+/// let client = tairlock_sync::Client::from_env()?;
+/// tairlock_sync::set_default(client.clone())?; // Keep `client` for the shutdown.
 /// # Ok(()) }
 /// ```
 ///
 /// # Errors
-/// [`ConfigError::DefaultAlreadySet`] the second time; the first client stays.
+/// [`ConfigError::DefaultAlreadySet`] if you call it a second time. The first client stays the
+/// default.
 pub fn set_default(client: Client) -> Result<(), Error> {
     report(DEFAULT.set(client).map_err(|_| ConfigError::DefaultAlreadySet.into()))
 }

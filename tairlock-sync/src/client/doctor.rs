@@ -14,15 +14,20 @@ use crate::{
 };
 
 impl Client {
-    /// Checks within `timeout` that this client can get a lock now. Use it for a readiness probe.
+    /// Checks within `timeout` that this client can get a lock right now. Use it for a readiness
+    /// probe.
     ///
-    /// The check acquires and releases a lock of its own, with the client's `confirm`. That takes two round trips, and more
-    /// with `confirm`. In a cluster it does so on every primary, and fails if one of them fails. Of a quorum, enough servers must
-    /// agree. The check has no span, and counts only in `tairlock_health_checks_total`.
+    /// Do not use it for a liveness probe. Restarting your service does not repair the server, and
+    /// it interrupts work in progress.
     ///
-    /// The key begins with the client's prefix and `tairlock:probe:`, so the server's user needs access to such keys.
+    /// The check acquires and releases a test lock, with the client's `confirm`. It takes two round
+    /// trips, and more with `confirm`. In a cluster, it tests every primary, and fails if any
+    /// primary fails. On a quorum, it passes if enough servers grant the lock. It tests only a
+    /// plain lock, so run [`doctor`](Self::doctor) to test values, fencing tokens and semaphores.
     ///
-    /// Do not use it for a liveness probe: a restart does not repair the server, and it interrupts work that is under way.
+    /// The test lock's key begins with the client's prefix and `tairlock:probe:`, so your ACL user
+    /// needs access to such keys. The check creates no `tracing` span, and the only metric that
+    /// counts it is `tairlock_health_checks_total`.
     ///
     /// ```
     /// # fn main() {
@@ -35,40 +40,46 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Backend`] if a server is unreachable, too slow, or refuses writes (`OOM`, `NOREPLICAS`, `READONLY`);
-    /// [`Error::NoQuorum`] and [`Error::NotReplicated`] as for an acquire; [`Error::Closed`] once the client has begun to shut
-    /// down; [`Error::Config`] if `timeout` is zero.
+    /// - [`Error::Backend`]: a server is unreachable, is too slow, or refuses writes (`OOM`,
+    ///   `NOREPLICAS`, `READONLY`).
+    /// - [`Error::NotReplicated`]: too few replicas acknowledged the test lock.
+    /// - [`Error::NoQuorum`]: too few servers of a quorum replied.
+    /// - [`Error::Closed`]: the client has begun to shut down.
+    /// - [`Error::Config`]: `timeout` is zero.
     pub fn check_health(&self, timeout: Duration) -> Result<(), Error> {
         report(complete(&self.inner().state.clock, check_health(self.inner(), timeout)))
     }
 
-    /// Reports what the server will not do for this client, what a crash or a failover can take from its locks, and the
-    /// remedies.
+    /// Examines the server, and reports each problem together with its remedy. Run it before your
+    /// first deployment, and after each change to the servers.
     ///
-    /// The doctor reads the server's settings by `INFO` and `CONFIG GET`, and names those that this client's user may not
-    /// see. Of a quorum, all servers are examined. It then takes, renews and releases a lock with this client's `confirm`,
-    /// and tries each other feature once. That takes about 35 round trips.
-    ///
-    /// If the client's `confirm` is missing or does not fit the replicas, the findings about `settings` have the value to copy.
-    ///
-    /// In a cluster, the doctor does this for every primary, and each finding names the primaries that it concerns. If the client was
-    /// given one node by `redis://`, only that node is examined, and a notice says so.
-    ///
-    /// The trial uses keys that begin with the client's prefix and `tairlock:probe:`, and deletes them.
+    /// The report names features that will not work, and settings with which a crash or a failover
+    /// can lose locks. If the server has replicas, and the client's `confirm` is missing or does
+    /// not fit them, the report gives the value of `TAIRLOCK_CONFIRM` to copy. The command
+    /// `tairlock doctor`, from the crate `tairlock-cli`, prints the same report.
     ///
     /// ```
-    /// # fn main() -> Result<(), tairlock_sync::Error> {
-    /// let report = tairlock_sync::Client::in_memory().doctor()?;
-    /// assert!(report.is_sound());
-    /// println!("{report}"); // a table
-    /// for finding in &report.findings {
-    ///     println!("{}: {}", finding.severity, finding.remedy);
-    /// }
+    /// # fn main() -> anyhow::Result<()> {
+    /// # let client = tairlock_sync::Client::in_memory();
+    /// let report = client.doctor()?;
+    /// println!("{report}"); // a table of findings, each with its remedy
+    /// anyhow::ensure!(report.is_sound(), "the doctor has found a problem");
     /// # Ok(()) }
     /// ```
     ///
+    /// The doctor reads the server's settings with `INFO` and `CONFIG GET`, and lists the settings
+    /// that your ACL user may not read. It then acquires, renews and releases a lock with this
+    /// client's `confirm`, and tries every other feature once. That takes about 35 round trips. Its
+    /// test keys begin with the client's prefix and `tairlock:probe:`, and it deletes them
+    /// afterwards.
+    ///
+    /// On a quorum, the doctor examines every server. In a cluster, it examines every primary, and
+    /// each finding names the primaries that it concerns. If you gave the client only one node's
+    /// `redis://` address, the doctor examines only that node, and says so.
+    ///
     /// # Errors
-    /// [`Error::Backend`] if the server cannot be reached; [`Error::Closed`] after [`Client::close`].
+    /// - [`Error::Backend`]: the server cannot be reached.
+    /// - [`Error::Closed`]: the client has been [closed](Client::close).
     pub fn doctor(&self) -> Result<Report, Error> {
         report(complete(&self.inner().state.clock, doctor(self.inner())))
     }

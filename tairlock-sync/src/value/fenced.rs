@@ -20,7 +20,8 @@ use crate::{
 /// A read stores no fence, so an earlier holder can write until the next holder's first write. Use a versioned value if
 /// the new value depends on the old one.
 ///
-/// The value is stored on the server of the locks. For values in a database see the example `fenced_sql` of `tairlock`.
+/// The value is stored on the server of the locks. For values in an SQL database, see the package
+/// `fenced-sql` in the repository's folder `examples/fenced_sql`.
 ///
 /// ```
 /// # fn main() -> Result<(), tairlock_sync::Error> {
@@ -113,15 +114,18 @@ impl<T> Fenced<T> {
 }
 
 impl Client {
-    /// Returns the fenced value at `key`: any non-empty bytes, up to [`Key::MAX_LEN`] with the client's prefix, and
-    /// not the lock's own key. The value is encoded as JSON unless another codec is chosen.
+    /// Returns the fenced value at `key`: a value that rejects a late write from a lock's former
+    /// holder. It is stored as JSON, unless you choose another codec.
     ///
-    /// The client sends nothing before a method of [`Fenced`] reads or writes, which also rejects an unusable key.
+    /// Give the value a different key than its lock. The key has the same limits as
+    /// [the key of a lock](Self::lock). This method sends nothing to the server, and an invalid key
+    /// is reported at the first read or write.
     pub fn fenced<T: DefaultCodec>(&self, key: impl AsRef<[u8]>) -> Fenced<T> {
         self.fenced_with(key, T::CODEC)
     }
 
-    /// As [`Client::fenced`], encoded by `codec`.
+    /// Returns the fenced value at `key` like [`Client::fenced`], but stores it with `codec`
+    /// instead of JSON.
     pub fn fenced_with<T>(&self, key: impl AsRef<[u8]>, codec: Codec<T>) -> Fenced<T> {
         Fenced { client: self.clone(), key: self.key(key.as_ref()), codec, confirm: None }
     }

@@ -12,7 +12,7 @@ use tairlock_core::{
     driver::value::access,
     proto::CacheEntry,
     telemetry::misuse::log_default_before_codec,
-    value::{Change, DefaultCodec, ValueOp, ValueRequest, WriteId},
+    value::{Change, ValueOp, ValueRequest, WriteId},
 };
 
 use crate::{
@@ -325,21 +325,6 @@ impl<T> Versioned<T> {
         let inner = client.inner();
         let op = op(request, WriteId::from_seed(inner.state.next_seed()))?;
         complete(&inner.state.clock, access::write(inner, request, cached, op))
-    }
-}
-
-impl Client {
-    /// Returns the versioned value at `key`: any non-empty bytes, up to [`Key::MAX_LEN`] with the client's prefix. The
-    /// value is encoded as JSON unless another codec is chosen.
-    ///
-    /// The client sends nothing before a method of [`Versioned`] reads or writes, which also rejects an unusable key.
-    pub fn versioned<T: DefaultCodec>(&self, key: impl AsRef<[u8]>) -> Versioned<T> {
-        self.versioned_with(key, T::CODEC)
-    }
-
-    /// As [`Client::versioned`], encoded by `codec`.
-    pub fn versioned_with<T>(&self, key: impl AsRef<[u8]>, codec: Codec<T>) -> Versioned<T> {
-        Versioned::new(self, self.key(key.as_ref()), codec)
     }
 }
 

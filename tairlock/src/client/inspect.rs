@@ -9,10 +9,12 @@ use crate::{
 };
 
 impl Client {
-    /// Returns the holder of the lock `key` at this moment; `None` if it is free.
+    /// Returns the current holder of the lock `key`, or `None` if the lock is free.
     ///
-    /// The query takes one round trip, and does not wait. The holder may have changed by the time the caller looks at it, so do
-    /// not decide by it whether the lock can be acquired.
+    /// Use it for status pages and debugging. Do not use it to decide whether to start work,
+    /// because another caller can take the lock right after the reply. To take a lock only if it is
+    /// free, call [`try_acquire`](crate::Lock::try_acquire). The query takes one round trip, and
+    /// never waits for the lock.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
@@ -26,11 +28,14 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Backend`] if a server or the network failed, or if the key holds anything but a lock;
-    /// [`Error::Config`] for an unusable key, before anything is sent; [`Error::Closed`].
+    /// - [`Error::Backend`]: the server or the network failed, or the key holds something other
+    ///   than a lock.
+    /// - [`Error::Config`]: the key is invalid, so nothing was sent.
+    /// - [`Error::Closed`]: the client has been closed.
     ///
     /// # Cancel safety
-    /// The call only reads.
+    /// You can drop the future at any time, because the call only reads.
+    #[doc(alias = "is_locked")]
     pub async fn inspect(&self, key: impl AsRef<[u8]>) -> Result<Option<Holder>, Error> {
         gate(async move {
             let (inner, key) = (self.inner(), self.key(key.as_ref())?);
@@ -39,10 +44,12 @@ impl Client {
         .await
     }
 
-    /// Returns the lock `key` as it is at this moment: its kind, all of its holders, and its waiters in their order.
+    /// Returns the current state of the lock `key`: its kind, all of its holders, and its waiters
+    /// in their order.
     ///
-    /// It works for every kind of lock, and reads the queue and then the holders. A holder may be stuck because it waits
-    /// itself: look for its label among the waiters of other locks.
+    /// It works for plain locks, read/write locks and semaphores. The call reads the waiters first
+    /// and the holders afterwards. If a holder seems stuck, it may be waiting for another lock, so
+    /// look for its label among the waiters of your other locks.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
@@ -58,10 +65,10 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// As [`inspect`](Client::inspect).
+    /// The same errors as [`inspect`](Client::inspect).
     ///
     /// # Cancel safety
-    /// The call only reads.
+    /// You can drop the future at any time, because the call only reads.
     pub async fn status(&self, key: impl AsRef<[u8]>) -> Result<LockSnapshot, Error> {
         gate(async move {
             let (inner, key) = (self.inner(), self.key(key.as_ref())?);
@@ -70,11 +77,12 @@ impl Client {
         .await
     }
 
-    /// Returns the number of clients that wait in the server's queue for the lock `key`.
+    /// Returns the number of waiters in the server's queue for the lock `key`.
     ///
-    /// The callers of one client wait for a plain lock as one. Those that want permits count singly.
-    /// A client that died can count until the next release. A caller with `fair(false)` or a
-    /// `poll_interval` never counts.
+    /// For a plain lock, all waiting callers of one client count as one waiter. For a read/write
+    /// lock or a semaphore, each caller counts separately. A client that has crashed can still
+    /// count until the lock's next release. A caller with `fair(false)` or a `poll_interval` is not
+    /// in the queue, and never counts.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
@@ -84,11 +92,11 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// As [`inspect`](Client::inspect). A quorum has no queue, so the error's kind is
-    /// [`BackendErrorKind::Unsupported`](crate::BackendErrorKind::Unsupported).
+    /// The same errors as [`inspect`](Client::inspect). A quorum has no queue, so the call fails
+    /// there with [`BackendErrorKind::Unsupported`](crate::BackendErrorKind::Unsupported).
     ///
     /// # Cancel safety
-    /// The call only reads.
+    /// You can drop the future at any time, because the call only reads.
     pub async fn waiters(&self, key: impl AsRef<[u8]>) -> Result<u64, Error> {
         gate(async move {
             let (inner, key) = (self.inner(), self.key(key.as_ref())?);
@@ -97,12 +105,16 @@ impl Client {
         .await
     }
 
-    /// Releases the lock `key` of `holder` alone, and returns whether it still held it. Another holder is never touched.
+    /// Takes the lock `key` away from `holder`, and returns whether that holder still had it. If
+    /// somebody else holds the lock by now, nothing changes.
     ///
-    /// `holder` comes from [`inspect`](Client::inspect) or [`status`](Client::status), and may be one reader or one holder
-    /// of permits. The next waiters get what becomes free, as after any release. The holder learns of its loss as after
-    /// [`force_release`](Client::force_release), and may still be at work until then. Callers of one client that pass
-    /// a lease on among themselves have one token, and so count as one holder.
+    /// Get `holder` from [`inspect`](Client::inspect) or [`status`](Client::status). It can also be
+    /// one reader of a read/write lock, or one holder of a semaphore's permits. The next waiter
+    /// then gets the lock, as after a normal release.
+    ///
+    /// The former holder may keep working until it notices the loss;
+    /// [`force_release`](Client::force_release) says when that happens. If callers of one client
+    /// hand the lock directly to each other, they share one token, and so count as the same holder.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
@@ -117,11 +129,12 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Backend`] if a server or the network failed. The call can be repeated safely.
-    /// [`Error::Config`] for an unusable key; [`Error::Closed`].
+    /// - [`Error::Backend`]: the server or the network failed. You can safely repeat the call.
+    /// - [`Error::Config`]: the key is invalid.
+    /// - [`Error::Closed`]: the client has been closed.
     ///
     /// # Cancel safety
-    /// If the future is dropped, the holder may be released or not.
+    /// If you drop the future, the lock may or may not have been released.
     pub async fn force_release_holder(
         &self,
         key: impl AsRef<[u8]>,
@@ -134,16 +147,21 @@ impl Client {
         .await
     }
 
-    /// Releases the lock `key` of any holder, and returns that holder; `None` if the lock was free. Of a read/write lock or
-    /// a semaphore, it releases all holders. [`force_release_holder`](Client::force_release_holder) releases only the one
-    /// that was seen.
+    /// Takes the lock `key` away from whoever holds it, and returns that holder, or `None` if the
+    /// lock was free.
     ///
-    /// **It deletes any string at `key`, even your application's data.** Check the key with [`inspect`](Client::inspect) first.
+    /// Use it to recover from a holder that hangs. On a read/write lock or a semaphore, it removes
+    /// all holders. To remove only the holder that you have inspected, use
+    /// [`force_release_holder`](Client::force_release_holder).
     ///
-    /// Use it to recover from a holder that hangs. The server reports the change to that holder, whose lease is then lost
-    /// ([`LossReason::KeyMissing`](crate::LossReason::KeyMissing)). If the server does not track keys, the holder learns it
-    /// at its next renewal. Until then there may be two holders, and only a fence that the store checks keeps the first
-    /// from writing. A guard of this client learns it at once.
+    /// **It deletes any string at `key`, even your application's data.** Check the key with
+    /// [`inspect`](Client::inspect) first.
+    ///
+    /// The former holder keeps working until it notices the loss, so for a moment there can be two
+    /// holders. Only a [fencing token](crate::Lock::fence) stops the former holder's writes. A
+    /// holder in this client notices at once. Other clients are notified by the server, or notice
+    /// at their next renewal if the server has no `CLIENT TRACKING`. The reason of the loss is
+    /// [`LossReason::KeyMissing`](crate::LossReason::KeyMissing).
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
@@ -156,12 +174,14 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Backend`] if a server or the network failed, or if the key holds anything but a lock, which is left
-    /// there. After a lost reply the lock may have been released or not: [`inspect`](Client::inspect) it.
-    /// [`Error::Config`] for an unusable key; [`Error::Closed`].
+    /// - [`Error::Backend`]: the key holds something other than a lock, which is not deleted; or
+    ///   the server or the network failed. After such a failure, call [`inspect`](Client::inspect)
+    ///   to see whether the lock was released.
+    /// - [`Error::Config`]: the key is invalid.
+    /// - [`Error::Closed`]: the client has been closed.
     ///
     /// # Cancel safety
-    /// If the future is dropped, the lock may be released or not.
+    /// If you drop the future, the lock may or may not have been released.
     pub async fn force_release(&self, key: impl AsRef<[u8]>) -> Result<Option<Holder>, Error> {
         gate(async move {
             let (inner, key) = (self.inner(), self.key(key.as_ref())?);

@@ -34,22 +34,11 @@ impl IntoLock for &Lock {
 }
 
 impl Client {
-    /// Returns several locks that are acquired together, all or none.
+    /// Returns a set of locks that you acquire together: you get either all of them or none.
     ///
-    /// Each lock is a key, or a [`Lock`] of any kind, such as those that [`RwLock::reader`], [`RwLock::writer`] and
-    /// [`Semaphore::permits`] return.
-    ///
-    /// The locks are acquired in the order of their keys' bytes, by every caller, so that two callers never wait for each
-    /// other. A lock that is given twice counts once: with the options of the first, and with the fence and the confirmation
-    /// that either asks for. The permits of one semaphore add up. Without any lock, with more than 1,000,000, or with a key in
-    /// two modes, [`LockAll::acquire`] fails before anything is sent.
-    ///
-    /// Of several calls without a wait for the same free keys, one wins. Behind a proxy with
-    /// several shards, and in a client's first call on a cluster, each may get a part and give up.
-    /// Give the keys one hash tag there.
-    ///
-    /// An option that you set on one lock applies to that lock, and an option of [`LockAll`]
-    /// applies to all. `guards.leases().lost()` tells you which lock was lost.
+    /// Each item is a key or a [`Lock`]. To include a read/write lock or a semaphore, pass the
+    /// result of [`RwLock::reader`], [`RwLock::writer`] or [`Semaphore::permits`]. Every caller
+    /// acquires the locks in the byte order of their keys, so two callers cannot deadlock.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
@@ -65,6 +54,22 @@ impl Client {
     /// guards.acquire().await?.release().await?;
     /// # Ok(()) }
     /// ```
+    ///
+    /// An option that you set on one `Lock` applies only to that lock, and an option of [`LockAll`]
+    /// applies to all locks. If a lock is lost, `guards.leases().lost()` tells you which lock it
+    /// was.
+    ///
+    /// A lock that appears twice is acquired once, with the options of its first appearance. It
+    /// also gets a fencing token or a confirmation if either appearance asks for that. If a
+    /// semaphore appears twice, its permits are added up.
+    ///
+    /// [`LockAll::acquire`] fails without sending a command if the set is empty, has more than
+    /// 1,000,000 locks, or has one key in two modes, such as read and write.
+    ///
+    /// If several callers try the same free keys at the same moment with a `wait` of zero, one
+    /// caller normally gets them all. In two cases, each caller can get only some keys, and then
+    /// all callers fail: behind a proxy with several shards, and in a client's first call on a
+    /// cluster. To prevent that, give all keys the same hash tag, as in `{bank}:3` and `{bank}:7`.
     ///
     /// [`RwLock::reader`]: crate::RwLock::reader
     /// [`RwLock::writer`]: crate::RwLock::writer

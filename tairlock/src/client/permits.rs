@@ -6,10 +6,11 @@ use crate::{
 };
 
 impl Client {
-    /// Returns the read/write lock called `key`, which one writer or any number of readers can hold.
+    /// Returns the read/write lock called `key`, which either one writer or any number of readers
+    /// can hold.
     ///
-    /// The key cannot be in use as a plain lock at the same time. Nothing is sent before [`RwLock::read`] or
-    /// [`RwLock::write`], which also reject an unusable key.
+    /// Do not use the same key for a plain lock. This method sends nothing to the server, and an
+    /// invalid key is reported when you call [`RwLock::read`] or [`RwLock::write`].
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
@@ -22,10 +23,11 @@ impl Client {
         RwLock::new(self.lock(key))
     }
 
-    /// Returns the semaphore called `key` with `permits` permits, at least 1. All clients must name the same number.
+    /// Returns the semaphore called `key`, which up to `permits` callers can hold at a time.
     ///
-    /// The key cannot be in use as a plain lock at the same time. Nothing is sent before [`Semaphore::acquire`], which also
-    /// rejects an unusable key or number.
+    /// `permits` must be at least 1, and all clients must pass the same number. Do not use the same
+    /// key for a plain lock. This method sends nothing to the server, and an invalid key or number
+    /// is reported when you call [`Semaphore::acquire`].
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {

@@ -8,13 +8,16 @@ use crate::{
 };
 
 impl Client {
-    /// Makes a guard of a detached lease of any kind of lock, which this client then renews.
+    /// Takes over a lock that was handed on by [`LockGuard::detach`], usually in another process.
+    /// Returns a guard, whose lock this client renews from now on.
     ///
-    /// The server replaces the lock's token in one step. So **one client at most can resume a lease**, however many have a
-    /// copy of the value. The fence stays the same, and the key is the one that was detached, whatever prefix this client
-    /// has. The client must use the same server, cluster or quorum.
+    /// **Only one client can resume a detached lease**, even if several clients have a copy of it,
+    /// because resuming replaces the lock's token on the server. This client must use the same
+    /// server, cluster or quorum as the client that detached the lease.
     ///
-    /// The guard's time is measured from this call. No clock of another machine matters for it.
+    /// It works for every kind of lock. The lock keeps its fencing token and its full key, even if
+    /// this client has another prefix. The new guard measures its remaining time from this call, so
+    /// the two machines' clocks need not agree.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
@@ -29,21 +32,26 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// - [`Error::Lost`]: the lease ended before this call, another client resumed it, or the key is on another server.
-    /// - [`Error::Backend`], or [`Error::NoQuorum`] on a quorum: a server or the network failed. The same value can be
-    ///   resumed again if the server has not executed the call. Otherwise the lock is released in the background.
-    /// - [`Error::NotReplicated`]: too few replicas acknowledged it in time, and the lock was released.
-    /// - [`Error::Closed`].
+    /// - [`Error::Lost`]: the lease has already ended, another client has resumed it, or its key is
+    ///   on another server.
+    /// - [`Error::Backend`], or [`Error::NoQuorum`] on a quorum: a server or the network failed. If
+    ///   the server did not execute the call, you can resume the same lease again. If the server
+    ///   did execute it, the lock is released in the background.
+    /// - [`Error::NotReplicated`]: too few replicas acknowledged the takeover in time, so the lock
+    ///   was released.
+    /// - [`Error::Closed`]: the client has been closed.
     ///
     /// # Cancel safety
-    /// If the future is dropped, the lock may be resumed, and is then released in the background.
+    /// If you drop the future after the server has executed the call, the lock is released in the
+    /// background.
     pub async fn resume(&self, lease: DetachedLease) -> Result<LockGuard, Error> {
         report(
             complete(&self.inner().state.clock, resume(self.inner(), lease)).await.map(LockGuard),
         )
     }
 
-    /// Makes a guard of the detached lease of a writer, which can become a reader again ([`WriteGuard::downgrade`]).
+    /// Takes over the detached write lock of a read/write lock. Unlike [`Client::resume`], it
+    /// returns a [`WriteGuard`], which you can [downgrade](WriteGuard::downgrade) to a read lock.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
@@ -55,10 +63,11 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// As [`Client::resume`]. [`Error::Config`] if the lease is not that of a writer; nothing was sent then.
+    /// The same errors as [`Client::resume`]. If the lease does not belong to a writer, the call
+    /// fails with [`Error::Config`], and sends nothing.
     ///
     /// # Cancel safety
-    /// As [`Client::resume`].
+    /// The same as for [`Client::resume`].
     pub async fn resume_writer(&self, lease: DetachedLease) -> Result<WriteGuard, Error> {
         gate(async { self.resume(lease.checked_writer()?).await.map(WriteGuard::new) }).await
     }

@@ -8,18 +8,25 @@ use crate::{
     DetachedLease, Error, Key, Lease, LeaseState, LossReason, ReleaseOutcome, driver::report,
 };
 
-/// A held lock. Its lease is renewed in the background, and dropping the guard releases the lock.
+/// A held lock. The client renews the lock in the background, and dropping the guard releases it.
 ///
-/// The lease can be lost while the guard lives, for example if the process is paused or the server loses its data. Then
-/// [`is_held`](Self::is_held) is `false`, and [`lost`](Self::lost) returns the reason.
+/// The lock can be lost while the guard lives, for example if your process is paused for longer
+/// than the TTL, or if the server loses its data. [`is_held`](Self::is_held) then returns `false`,
+/// and [`lost`](Self::lost) returns the reason.
 ///
-/// A dropped guard is released in the background, also outside of a runtime, in a panic, and while a runtime shuts down.
-/// If [`min_hold`](crate::Lock::min_hold) is not over, the key stays for the rest of it.
+/// Dropping the guard never blocks, because the release is sent in the background. That also works
+/// outside of a runtime, during a panic, and while a runtime shuts down. If the lock has a
+/// [`min_hold`](crate::Lock::min_hold) that is not over yet, it stays busy for the rest of that
+/// time.
 ///
-/// The drop never blocks. The end of the thread or the program waits for the release instead, for
-/// at most two response timeouts and at most 5 s. On Windows, only the end of a tokio runtime waits,
-/// and it can miss the guards of tasks that still run. There, and with a connection of your own,
-/// call [`Client::close`](crate::Client::close) before the program ends.
+/// When a thread or the program ends, it waits for the releases of its dropped guards. It waits for
+/// at most two response timeouts (2 s by default), and never for more than 5 s.
+///
+/// On Windows, or if you gave the client your own connection, call
+/// [`Client::shutdown`](crate::Client::shutdown) or [`Client::close`](crate::Client::close) before
+/// the program ends. Otherwise a lock that you dropped just before the exit can stay busy until it
+/// expires. On Windows, only the end of a tokio runtime waits for releases, and it can miss the
+/// guards of tasks that are still running.
 #[derive(Debug)]
 #[must_use = "a guard that is dropped at once holds nothing: write `let _guard = …`, because `let _ = …` drops at once too"]
 pub struct LockGuard(pub(crate) Guard);
@@ -45,14 +52,18 @@ impl LockGuard {
         self.0.lease()
     }
 
-    /// Returns the fencing token, if [`Lock::fence`](crate::Lock::fence) requested one: a number that increases with
-    /// every grant of the key. The store that is written to must reject a lower one than it has seen.
+    /// Returns the fencing token, or `None` if the lock was acquired without
+    /// [`Lock::fence`](crate::Lock::fence).
+    ///
+    /// The token is a number that increases each time the lock is granted. Send it with each write,
+    /// and let your database reject a token that is lower than the highest token it has seen.
     #[must_use]
     pub fn fence(&self) -> Option<u64> {
         self.lease().fence()
     }
 
-    /// Returns whether the lock is certainly still held. No I/O: the local clock decides.
+    /// Returns whether the lock is certainly still held. The method checks only the local clock,
+    /// and sends nothing to the server.
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.lease().is_held()
@@ -78,12 +89,16 @@ impl LockGuard {
         self.lease().lost().await
     }
 
-    /// Renews the lease at once for `ttl`, and returns how long the lock is certainly held then.
+    /// Renews the lock at once for `ttl`, and returns how long the lock is now certainly held.
     ///
-    /// Use it before work that must not lose the lock during an outage of the server, before [`detach`](Self::detach), or
-    /// for a lock without renewal ([`renew`](crate::Lock::renew)). `ttl` is the lease's TTL from now on if it is longer than
-    /// the previous one. A shorter `ttl` never shortens the lease. [`max_hold`](crate::Lock::max_hold) still ends it.
-    /// If the reply to an earlier renewal was lost, only that one's TTL is certain: it may still arrive, and shorten the key's.
+    /// Use it before work that must keep its lock through an outage of the server, before
+    /// [`detach`](Self::detach), or on a lock with [`renew(false)`](crate::Lock::renew).
+    ///
+    /// If `ttl` is longer than the lock's TTL, later renewals use `ttl` too. A shorter `ttl` never
+    /// shortens the lease, and [`max_hold`](crate::Lock::max_hold) still ends the lease on time.
+    ///
+    /// The result can be less than `ttl` if the reply to an earlier renewal was lost. That renewal
+    /// may still reach the server, and set the old, shorter TTL again.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -96,40 +111,51 @@ impl LockGuard {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Lost`] if the lease is lost. [`Error::Backend`] if no renewal was confirmed within the response timeout,
-    /// plus the timeout of `confirm`; the lock is held for [`remaining`](Self::remaining) then.
-    /// [`Error::Config`] for a `ttl` outside 10 ms to 24 days.
-    /// [`Error::Closed`].
+    /// - [`Error::Lost`]: the lock has been lost.
+    /// - [`Error::Backend`]: the server did not acknowledge the renewal within the response
+    ///   timeout, plus the timeout of `confirm`. The lock is still held for
+    ///   [`remaining`](Self::remaining).
+    /// - [`Error::Config`]: `ttl` is not between 10 ms and 24 days.
+    /// - [`Error::Closed`]: the client has been closed.
     ///
     /// # Cancel safety
-    /// The extension goes on if the future is dropped.
+    /// The extension continues even if you drop the future.
     pub async fn extend(&self, ttl: Duration) -> Result<Duration, Error> {
         report(self.0.extend(ttl).await)
     }
 
-    /// Ends the guard without releasing the lock, and returns the lease as a value for [`Client::resume`].
+    /// Gives up the guard without releasing the lock, and returns a value that [`Client::resume`]
+    /// turns into a guard again.
     ///
-    /// Use it to pass a lock on to another process, or to keep it while this one restarts. No client renews the lease until
-    /// one resumes it. At least two thirds of the TTL are left normally; call [`extend`](Self::extend) before for more. Until
-    /// the TTL ends, the lock is busy for all others, and [`Client::close`](crate::Client::close) does not release it.
+    /// Use it to hand a lock to another process, or to keep a lock while this process restarts.
+    /// Nobody renews the lock until a client resumes it. You normally have at least two thirds of
+    /// the TTL for that, or about 6 s by default. Call [`extend`](Self::extend) first if you need
+    /// longer. Until the TTL ends, the lock stays busy, even if you [close](crate::Client::close)
+    /// this client.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the lease is lost. [`Error::Config`] for a guard that shares the lease of an enclosing call
-    /// ([`reentrant`](crate::Lock::reentrant)). [`Error::Closed`].
+    /// - [`Error::Lost`]: the lock has been lost.
+    /// - [`Error::Config`]: the guard is [`reentrant`](crate::Lock::reentrant), and only shares the
+    ///   lock of an enclosing call.
+    /// - [`Error::Closed`]: the client has been closed.
     ///
     /// [`Client::resume`]: crate::Client::resume
     pub fn detach(mut self) -> Result<DetachedLease, Error> {
         report(self.0.detach())
     }
 
-    /// Releases the lock, and returns the outcome.
+    /// Releases the lock, waits for the server's reply, and returns the outcome.
     ///
     /// # Errors
-    /// [`Error::Backend`] if the server rejects the release, for example without the permission. A lost reply is no
-    /// error but [`ReleaseOutcome::Unknown`]. [`Error::Closed`] in a process that was forked from the holder's.
+    /// - [`Error::Backend`]: the server rejected the release, for example because a permission is
+    ///   missing. If only the reply is lost, the call returns [`ReleaseOutcome::Unknown`] instead
+    ///   of an error.
+    /// - [`Error::Closed`]: this process was forked from the process that holds the lock.
     ///
     /// # Cancel safety
-    /// The lease ends when this is called. If the future is dropped, the release is sent again in the background.
+    /// The lease ends as soon as you call this method. If you drop the future, the client sends the
+    /// release again in the background.
+    #[doc(alias = "unlock")]
     pub async fn release(mut self) -> Result<ReleaseOutcome, Error> {
         report(self.0.release().await)
     }

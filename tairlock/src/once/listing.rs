@@ -12,9 +12,10 @@ use crate::{
 
 /// A listing of the runs whose outcomes are unknown. [`Client::unknown_runs`] returns it.
 ///
-/// It scans the keys of every primary, about a thousand at a time, so it takes constant memory and
-/// blocks no server. Finished results stay on the server. An ACL user needs `+scan`.
-/// It does not work behind twemproxy.
+/// It scans the keys of every primary, about a thousand at a time, so it takes constant memory.
+/// The server reads about 4 MiB of results at a time, or 32 results on a cluster and behind a
+/// proxy, and serves other clients in between. Finished results stay on the server. An ACL user
+/// needs `+scan`. The listing does not work behind twemproxy.
 ///
 /// The pages have no order, and may name a run twice. A run may be missed if it becomes unknown
 /// during the listing, or if a failover or a resharding moves it. The next listing finds it.

@@ -12,7 +12,7 @@ use std::{
 use tairlock_tidy::{files::root, optional::skip};
 
 /// The files below `src/` of both crates that have one source.
-const TWINS: [&str; 27] = [
+const TWINS: [&str; 28] = [
     "__private/once.rs",
     "__private/permits.rs",
     "__private/retry.rs",
@@ -21,6 +21,7 @@ const TWINS: [&str; 27] = [
     "client/default.rs",
     "client/disabled/mod.rs",
     "client/doctor.rs",
+    "client/handles.rs",
     "client/inspect.rs",
     "client/lock_all.rs",
     "client/permits.rs",

@@ -1,0 +1,113 @@
+//! [`Client::lock`], [`Client::versioned`] and [`Client::once`]: a lock, a value or work at a key.
+
+use std::sync::Arc;
+
+use tairlock_core::options::LockOptions;
+
+use crate::{Client, Codec, DefaultCodec, Lock, Once, Versioned};
+
+impl Client {
+    /// Returns the lock called `key`. Call [`acquire`](Lock::acquire) on it to take the lock.
+    ///
+    /// Build a key that contains values with a [`KeyBuilder`](crate::KeyBuilder), and not with
+    /// `format!`. The attributes percent-encode characters such as `:` in a value, and `KeyBuilder`
+    /// encodes them in the same way. A key from `format!` is not encoded, so it can name a
+    /// different lock than the attribute does.
+    ///
+    /// ```
+    /// use tairlock::KeyBuilder;
+    ///
+    /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
+    /// # let client = tairlock::Client::in_memory();
+    /// // The same lock as `#[distributed_lock(key = "lock:show:{show}")]`.
+    /// let show = "lear-20:00";
+    /// let key = KeyBuilder::new().literal("lock:show:").value(show);
+    /// let guard = client.lock(key).acquire().await?;
+    /// assert_eq!(guard.key().as_bytes(), b"lock:show:lear-20%3A00");
+    /// guard.release().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// A key can be any bytes. It must not be empty, and together with the client's prefix it can
+    /// have [up to 65,536 bytes](crate::Key::MAX_LEN). This method sends nothing to the server, and
+    /// an invalid key is reported when you acquire the lock.
+    pub fn lock(&self, key: impl AsRef<[u8]>) -> Lock {
+        let options = |key| self.0.state.with_defaults(LockOptions::new(key));
+        Lock::new(Ok(Arc::clone(&self.0)), self.key(key.as_ref()).map(options))
+    }
+
+    /// Returns the value at `key`, which you can read and [update atomically](Versioned::update).
+    /// The value is stored as JSON, unless you choose another codec.
+    ///
+    /// Build a key that contains values with a [`KeyBuilder`](crate::KeyBuilder), and not with
+    /// `format!`. `#[optimistic_retry]` percent-encodes characters such as `:` in a value, and
+    /// `KeyBuilder` encodes them in the same way. With a key from `format!`, you may not find what
+    /// the attribute has stored.
+    ///
+    /// ```
+    /// use tairlock::{Error, KeyBuilder, optimistic_retry};
+    ///
+    /// #[optimistic_retry(key = "sold:{show}", default = 0)]
+    /// async fn sell(#[value] sold: &mut u32, show: &str) -> Result<(), Error> {
+    ///     *sold += 1;
+    ///     Ok(())
+    /// }
+    ///
+    /// # #[tokio::main] async fn main() -> Result<(), Error> {
+    /// # let client = tairlock::Client::in_memory();
+    /// # tairlock::set_default(client.clone())?;
+    /// let show = "lear-20:00";
+    /// sell(show).await?;
+    ///
+    /// let sold = client.versioned::<u32>(KeyBuilder::new().literal("sold:").value(show));
+    /// assert_eq!(sold.read().await?.map(|found| found.value), Some(1));
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// The key has the same limits as [the key of a lock](Self::lock). This method sends nothing to
+    /// the server, and an invalid key is reported at the first read or write.
+    pub fn versioned<T: DefaultCodec>(&self, key: impl AsRef<[u8]>) -> Versioned<T> {
+        self.versioned_with(key, T::CODEC)
+    }
+
+    /// Returns the run-once job called `key`. The first caller of [`run`](Once::run) does the work,
+    /// and later callers get its result, which is stored as JSON.
+    ///
+    /// Build a key that contains values with a [`KeyBuilder`](crate::KeyBuilder), which encodes the
+    /// values as `#[run_once]` does:
+    ///
+    /// ```
+    /// use tairlock::KeyBuilder;
+    ///
+    /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
+    /// # let client = tairlock::Client::in_memory();
+    /// // The same job as `#[run_once(key = "invoice:{order}")]`.
+    /// let order = "eu:7";
+    /// let invoice = client.once::<u32>(KeyBuilder::new().literal("invoice:").value(order));
+    /// assert!(matches!(invoice.status().await?, tairlock::OnceStatus::Missing));
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// Do not use `key` for any other lock or value. The job takes a lock at `key`, and stores its
+    /// result at `key` followed by `:tairlock:once`. The client adds its prefix to both keys. The
+    /// key in an [`Error`](crate::Error) already has that prefix, so remove the prefix before you
+    /// pass such a key to this method.
+    ///
+    /// This method sends nothing to the server, and an invalid key is reported when you first use
+    /// the job.
+    pub fn once<T: DefaultCodec>(&self, key: impl AsRef<[u8]>) -> Once<T> {
+        self.once_with(key, T::CODEC)
+    }
+
+    /// Returns the value at `key` like [`Client::versioned`], but stores it with `codec` instead of
+    /// JSON.
+    pub fn versioned_with<T>(&self, key: impl AsRef<[u8]>, codec: Codec<T>) -> Versioned<T> {
+        Versioned::new(self, self.key(key.as_ref()), codec)
+    }
+
+    /// Returns the run-once job called `key` like [`Client::once`], but stores its result with
+    /// `codec` instead of JSON.
+    pub fn once_with<T>(&self, key: impl AsRef<[u8]>, codec: Codec<T>) -> Once<T> {
+        Once::new(self.lock(key), codec)
+    }
+}
