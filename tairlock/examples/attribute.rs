@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tairlock::{Client, distributed_lock};
 
-#[distributed_lock(key = "order:{order_id}", ttl = 5)]
-async fn settle(order_id: u64, clerk: &str) -> Result<(), tairlock::Error> {
+#[distributed_lock(key = "order:{order_id}", on_cancel = finish)]
+async fn settle(order_id: u64, clerk: &'static str) -> Result<(), tairlock::Error> {
     println!("{clerk} begins with order {order_id}");
     tokio::time::sleep(Duration::from_millis(100)).await;
     println!("{clerk} is done with order {order_id}");
@@ -15,7 +15,7 @@ async fn settle(order_id: u64, clerk: &str) -> Result<(), tairlock::Error> {
 
 #[tokio::main]
 async fn main() -> Result<(), tairlock::Error> {
-    tairlock::set_default(Client::in_memory())?; // or Client::connect("redis://127.0.0.1/").await?
+    tairlock::set_default(Client::in_memory())?; // or Client::from_env().await?
 
     // Ann and Bob settle the same order, so one waits for the other. Cleo settles another.
     tokio::try_join!(settle(42, "Ann"), settle(42, "Bob"), settle(7, "Cleo"))?;

@@ -7,8 +7,8 @@ use tairlock::Client;
 
 #[tokio::main]
 async fn main() -> Result<(), tairlock::Error> {
-    let client = Client::in_memory(); // or Client::connect("redis://127.0.0.1/").await?
-    let lock = client.lock("invoice:7").ttl(Duration::from_secs(5)).wait(Duration::from_secs(2));
+    let client = Client::in_memory(); // or Client::from_env().await?
+    let lock = client.lock("invoice:7").wait(Duration::from_secs(2));
 
     let guard = lock.acquire().await?;
     println!("held: {}, certainly for another {:?}", guard.key(), guard.remaining());

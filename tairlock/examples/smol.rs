@@ -6,8 +6,8 @@ use std::time::Duration;
 use smol::Timer;
 use tairlock::{Client, Error, distributed_lock};
 
-#[distributed_lock(key = "order:{order_id}", ttl = 5)]
-async fn settle(order_id: u64, clerk: &str) -> Result<(), Error> {
+#[distributed_lock(key = "order:{order_id}", on_cancel = finish)]
+async fn settle(order_id: u64, clerk: &'static str) -> Result<(), Error> {
     println!("{clerk} begins with order {order_id}");
     Timer::after(Duration::from_millis(100)).await;
     println!("{clerk} is done with order {order_id}");
@@ -25,7 +25,7 @@ fn main() -> Result<(), Error> {
         // Ann and Bob settle the same order, so one waits for the other.
         smol::future::try_zip(settle(42, "Ann"), settle(42, "Bob")).await?;
 
-        let guard = client.lock("invoice:7").ttl(Duration::from_secs(5)).acquire().await?;
+        let guard = client.lock("invoice:7").acquire().await?;
         println!("held: {}, certainly for another {:?}", guard.key(), guard.remaining());
         drop(guard); // releases in the background
         client.close().await; // waits for that release: the program must not end before

@@ -6,8 +6,8 @@ use std::time::Duration;
 use async_std::task;
 use tairlock::{Client, Error, distributed_lock};
 
-#[distributed_lock(key = "order:{order_id}", ttl = 5)]
-async fn settle(order_id: u64, clerk: &str) -> Result<(), Error> {
+#[distributed_lock(key = "order:{order_id}", on_cancel = finish)]
+async fn settle(order_id: u64, clerk: &'static str) -> Result<(), Error> {
     println!("{clerk} begins with order {order_id}");
     task::sleep(Duration::from_millis(100)).await;
     println!("{clerk} is done with order {order_id}");
@@ -27,7 +27,7 @@ async fn main() -> Result<(), Error> {
     settle(42, "Ann").await?;
     bob.await?;
 
-    let guard = client.lock("invoice:7").ttl(Duration::from_secs(5)).acquire().await?;
+    let guard = client.lock("invoice:7").acquire().await?;
     println!("held: {}, certainly for another {:?}", guard.key(), guard.remaining());
     drop(guard); // releases in the background
     client.close().await; // waits for that release: the program must not end before

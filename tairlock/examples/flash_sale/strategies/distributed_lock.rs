@@ -21,7 +21,7 @@ impl Strategy for Locked {
     }
 }
 
-#[distributed_lock(key = "sale:{sku}", ttl = 5, wait = 60)]
+#[distributed_lock(key = "sale:{sku}", wait = 60)]
 async fn sell(shop: &Shop, sku: &str) -> anyhow::Result<Sale> {
     let _held = shop.count_lock_holder(); // for the report after Ctrl-C
     read_then_write::sell(shop).await
