@@ -6,7 +6,8 @@ use actix_web::{HttpResponse, ResponseError, http::StatusCode};
 use tairlock::{Error, IsConflict, Key};
 use tairlock_tower::{Rejection, RejectionHandler, RequestOutcome};
 
-/// A rejection as a response: the error of [`Locked`](crate::Locked), and an error type for handlers.
+/// An error of tairlock as an HTTP response, such as 423 for a busy lock. Handlers can return it,
+/// and it is also the error of [`Locked`](crate::Locked).
 ///
 /// ```
 /// # use actix_web::{post, web};
@@ -19,6 +20,10 @@ use tairlock_tower::{Rejection, RejectionHandler, RequestOutcome};
 ///     Ok(format!("order {id} is settled"))
 /// }
 /// ```
+///
+/// A handler with `on_cancel = finish` cannot return `HttpResponse` or `actix_web::Error`, because
+/// they are not `Send`. Put the attribute on an inner function instead, as in
+/// [the crate's first example](crate).
 #[derive(Clone, Debug)]
 pub struct LockRejection(tairlock_tower::LockRejection);
 

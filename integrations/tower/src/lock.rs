@@ -133,7 +133,7 @@ impl LockLayer {
         })
     }
 
-    /// Sets the lock's options: `.options(|lock| lock.ttl(…).wait(…))`.
+    /// Sets the lock's options: `.options(|lock| lock.wait(…))`.
     pub fn options(mut self, options: impl Fn(Lock) -> Lock + Send + Sync + 'static) -> Self {
         self.0.options = Arc::new(options);
         self
