@@ -45,7 +45,7 @@ fn row(name: &str, heading: &str, what: &str) -> Vec<String> {
 fn defaults_are_those_of_the_code() {
     let timeouts = Timeouts::default();
     for (heading, option, default) in [
-        ("Locks", "`ttl`", "the client's".to_owned()),
+        ("Locks", "`ttl`", format!("{}, or the client's `ttl`", time(Ttl::DEFAULT.as_duration()))),
         ("Clients", "`ttl`", time(Ttl::DEFAULT.as_duration())),
         ("Locks", "`wait`", time(DEFAULT_WAIT)),
         ("Values", "`max_attempts`", DEFAULT_ATTEMPTS.to_string()),
