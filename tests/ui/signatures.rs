@@ -1,5 +1,5 @@
-//! Signatures that compile in every edition. Exactly those with `expect(deprecated)` get a warning.
-#![deny(deprecated, unfulfilled_lint_expectations)]
+//! Signatures that compile in every edition, and get no warning.
+#![deny(deprecated)]
 #![allow(dead_code, unused_variables, async_fn_in_trait)]
 
 use futures_util::{
@@ -27,13 +27,11 @@ struct Secret;
 #[derive(Clone)]
 struct Service<T>(T);
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}")]
 async fn not_send(Job { id, .. }: Job<Rc<u8>>) -> Output {
     Ok(id)
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}")]
 async fn not_sync(Job { id, .. }: Job<Cell<u8>>) -> Output {
     Ok(id)
@@ -49,37 +47,31 @@ async fn through_ref(&Job { ref id, .. }: &Job<Cell<u8>>) -> Output {
     Ok(*id)
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}")]
 async fn generic<T>(Job { id, .. }: Job<T>) -> Output {
     Ok(id)
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}")]
 async fn generic_send<T: Send>(Job { id, .. }: Job<T>) -> Output {
     Ok(id)
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}")]
 async fn opaque((id, _): (u8, impl Send)) -> Output {
     Ok(id)
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}")]
 async fn lends((Job { id, .. }, _): (&mut Job<u8>, String)) -> Output<&mut u8> {
     Ok(id)
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}")]
 async fn borrowed(Job { id, .. }: Job<&str>) -> Output {
     Ok(id)
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}")]
 async fn higher(
     Job { id, .. }: Job<(
@@ -90,7 +82,6 @@ async fn higher(
     Ok(id)
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}")]
 async fn either((Ok((id, _)) | Err((_, id))): Result<(u8, String), (String, u8)>) -> Output {
     Ok(id)
@@ -101,7 +92,6 @@ async fn whole(Ticket(id, _local): Ticket) -> Output {
     Ok(id)
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "k")]
 async fn nothing(Job { .. }: Job<String>, (..): (u8, u8), [_, tail @ ..]: [String; 3]) -> Output {
     Ok(0)
@@ -118,13 +108,11 @@ async fn configured(
     Ok(id)
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}")]
 async fn recursive((id, _): (u8, String)) -> Output {
     if id > 0 { Box::pin(recursive((id - 1, any()))).await } else { Ok(0) }
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}")]
 async fn callback(
     (id, f, _): (u8, for<'a> fn(&'a str) -> &'a str, Box<dyn Fn(&str) + Send>),
@@ -133,7 +121,6 @@ async fn callback(
     Ok(id)
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}")]
 #[run_once(key = "o:{id}")]
 #[optimistic_retry(key = "v:{id}")]
@@ -141,31 +128,26 @@ async fn stacked(#[value] n: &mut u8, Job { id, .. }: Job<String>) -> Output {
     Ok(id)
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}", on_cancel = finish)]
 async fn finish_not_send((id, _): (u8, Rc<u8>)) -> Output {
     Ok(id)
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}", on_cancel = finish)]
 async fn finish_borrowed(Job { id, .. }: Job<&str>) -> Output {
     Ok(id)
 }
 
-#[expect(deprecated)]
 #[run_once(key = "{id}", on_cancel = finish)]
 async fn finish_generic<Body: Send + Unpin>(Job { id, .. }: Job<Body>) -> Output {
     Ok(id)
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}", on_cancel = finish, or_else = |_| id)]
 async fn finish_or_else(Job { id, .. }: Job<String>) -> u8 {
     id
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}", on_cancel = finish)]
 #[instrument(skip(s), fields(next = id + 1), err, ret)]
 async fn finish_below((id, s, _): (u8, Secret, Secret)) -> Output {
@@ -173,13 +155,11 @@ async fn finish_below((id, s, _): (u8, Secret, Secret)) -> Output {
 }
 
 #[instrument(skip(s))]
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}", on_cancel = finish)]
 async fn finish_above((id, s, _): (u8, Secret, Secret)) -> Output {
     Ok(id)
 }
 
-#[expect(deprecated)]
 #[distributed_lock(key = "{id}", on_cancel = finish)]
 #[cold]
 async fn finish_foreign((id, _): (u8, String)) -> Output {
@@ -216,7 +196,6 @@ mod other_instrument {
 }
 
 impl<T: Send + Sync> Service<T> {
-    #[expect(deprecated)]
     #[distributed_lock(key = "{id}", on_cancel = finish)]
     async fn short(Job { id, .. }: Job<Arc<T>>) -> Output {
         Ok(id)
@@ -224,7 +203,6 @@ impl<T: Send + Sync> Service<T> {
 }
 
 impl<Body: Send> Service<Body> {
-    #[expect(deprecated)]
     #[distributed_lock(key = "{id}", on_cancel = finish)]
     async fn long(Job { id, .. }: Job<Body>) -> Output {
         Ok(id)
@@ -236,7 +214,6 @@ trait Handle {
 }
 
 impl Handle for Secret {
-    #[expect(deprecated)]
     #[distributed_lock(key = "{id}")]
     async fn handle(&self, Ticket(id, _): Ticket) -> Output {
         Ok(id)
@@ -244,7 +221,6 @@ impl Handle for Secret {
 }
 
 trait Provided {
-    #[expect(deprecated)]
     #[distributed_lock(key = "{id}")]
     async fn provided(&self, (id, _): (u8, String)) -> Output {
         Ok(id)
@@ -265,8 +241,7 @@ impl Boxed for Service<u8> {
 }
 
 macro_rules! made {
-    ($(#[$lint:meta])? $name:ident, $pat:pat, $ty:ty, $result:expr) => {
-        $(#[$lint])?
+    ($name:ident, $pat:pat, $ty:ty, $result:expr) => {
         #[distributed_lock(key = "k")]
         async fn $name($pat: $ty) -> Output {
             Ok($result)
@@ -274,13 +249,7 @@ macro_rules! made {
     };
 }
 
-made!(
-    #[expect(deprecated)]
-    made,
-    Job { id, .. },
-    Job<String>,
-    id
-);
+made!(made, Job { id, .. }, Job<String>, id);
 made!(made_through, Job { id, .. }, &Job<u8>, *id);
 
 // The user's braces must not bring the captures of edition 2018.
@@ -319,7 +288,6 @@ impl Service<String> {
 }
 
 impl<Body: Send> Service<Body> {
-    #[expect(deprecated)]
     #[distributed_lock(key = "{id}", on_cancel = finish)]
     async fn boxed_parameter(Job { id, .. }: Job<Box<Body>>) -> Output {
         Ok(id)
@@ -344,6 +312,22 @@ async fn nothing_to_drop(
     _: String,
 ) -> Output {
     Ok(0)
+}
+
+// It is not `Copy`, and has no destructor. An attribute cannot tell it from a type with a guard.
+struct Claims {
+    user: u64,
+    expires: u64,
+}
+
+#[distributed_lock(key = "{user}")]
+async fn of_integers(Claims { user, .. }: Claims) -> Output {
+    Ok(0)
+}
+
+#[run_once(key = "{start}", on_cancel = finish)]
+async fn of_a_range(std::ops::Range { start, .. }: std::ops::Range<u8>) -> Output {
+    Ok(start)
 }
 
 #[distributed_lock(key = "k", on_cancel = finish)]

@@ -10,4 +10,3 @@ pub mod run_once;
 #[cfg(test)]
 mod tests;
 pub mod time;
-pub mod unbound;

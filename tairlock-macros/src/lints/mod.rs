@@ -5,7 +5,6 @@
 
 mod early_return;
 mod span_record;
-pub(crate) mod unbound;
 
 use proc_macro2::{Group, Ident, Span, TokenStream};
 use quote::{ToTokens, quote_spanned};

@@ -1,4 +1,4 @@
-//! The words of each warning. `signatures.rs` and `bodies.rs` show where each one is due.
+//! The words of each warning. `bodies.rs` shows where each one is due.
 #![deny(deprecated)]
 #![allow(dead_code)]
 
@@ -8,11 +8,6 @@ use tairlock::{Error, distributed_lock};
 use tracing::{Span, instrument};
 
 type Done = Result<(), Error>;
-
-struct Job { id: u64, guard: tairlock::LockGuard }
-
-#[distributed_lock(key = "{id}")]
-async fn unbound_guard(Job { id, .. }: Job) -> Done { Ok(()) }
 
 #[distributed_lock(key = "a")]
 fn early_return(is_early: bool) -> Pin<Box<dyn Future<Output = Done>>> {

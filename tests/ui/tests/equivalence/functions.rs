@@ -1,5 +1,4 @@
 //! One body with each pattern, receiver and set of attributes.
-#![expect(deprecated, reason = "the table also has the patterns of which the attributes warn")]
 
 use std::{cell::Cell, panic::resume_unwind};
 
