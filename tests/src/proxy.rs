@@ -222,6 +222,11 @@ impl Proxy {
         self.change(|state| state.faults.always(words, fault));
     }
 
+    /// Every command of more than `bytes` meets this fault, until [`heal`](Self::heal).
+    pub fn above(&self, bytes: usize, fault: Fault) {
+        self.change(|state| state.faults.oversized = Some((bytes, fault)));
+    }
+
     /// Answers such commands as a server does that doesn't know them.
     pub fn deny(&self, words: &str) {
         self.always(words, Fault::Unknown);

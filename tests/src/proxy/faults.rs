@@ -47,6 +47,8 @@ pub(super) fn unknown(command: &[Vec<u8>]) -> Vec<u8> {
 pub(super) struct Faults {
     once: Vec<(String, Fault)>,
     always: Vec<(String, Fault)>,
+    /// The fault of every command that has more than this number of bytes.
+    pub(super) oversized: Option<(usize, Fault)>,
     pub(super) delay: Duration,
     pub(super) hold: bool,
     pub(super) black_hole: bool,
@@ -73,6 +75,11 @@ impl Faults {
     pub(super) fn take_for(&mut self, command: &[Vec<u8>]) -> Option<Fault> {
         if let Some(nth) = self.once.iter().position(|(words, _)| begins_with(command, words)) {
             return Some(self.once.remove(nth).1);
+        }
+        if let Some((limit, fault)) = &self.oversized
+            && command.iter().map(Vec::len).sum::<usize>() > *limit
+        {
+            return Some(fault.clone());
         }
         let (_, fault) = self.always.iter().rfind(|(words, _)| begins_with(command, words))?;
         Some(fault.clone())

@@ -6,6 +6,7 @@ mod client;
 mod commits;
 mod driven;
 mod freshness;
+mod large_writes;
 mod losses;
 mod outcomes;
 mod shared;
