@@ -265,3 +265,26 @@ async fn only_instrument_below_the_lock_records_its_wait_and_its_error() {
     assert!(events.any(|it| it.span == Some(below) && it.level == tracing::Level::ERROR));
     assert_eq!(store.of("tairlock.wait", "instrument_below")[0].1.parent, Some(below));
 }
+
+/// A subscriber searches all entered spans at each entry, so a poll under 3,000 keys took 3 ms.
+#[tokio::test]
+async fn body_under_many_keys_enters_only_the_last_span() {
+    #[distributed_lock(keys = ["many:a", "many:b", "many:c"], using = locks())]
+    async fn under_many() -> Answer {
+        tokio::task::yield_now().await;
+        Ok(())
+    }
+    #[distributed_lock(keys = ["many:a", "many:b", "many:c"], using = blocking_locks())]
+    fn under_many_blocking() -> Answer {
+        Ok(())
+    }
+    under_many().await.expect("they are free");
+    under_many_blocking().expect("they are free");
+    let store = recorder::store();
+    for name in ["under_many", "under_many_blocking"] {
+        let spans = store.of("tairlock.hold", name);
+        let entered = spans.iter().filter(|(_, span)| span.was_entered);
+        let keys: Vec<_> = entered.map(|(_, span)| &*span.fields["key"]).collect();
+        assert_eq!((spans.len(), keys), (3, vec!["many:c"]), "{name}");
+    }
+}

@@ -24,6 +24,7 @@ pub(crate) struct Span {
     pub(crate) name: &'static str,
     pub(crate) fields: BTreeMap<&'static str, String>,
     pub(crate) parent: Option<usize>,
+    pub(crate) was_entered: bool,
     pub(crate) closed: bool,
 }
 
@@ -140,6 +141,12 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Listener {
         event.record(&mut Fields(&mut fields));
         let (target, level) = (event.metadata().target(), *event.metadata().level());
         store().events.push(Recorded { target, level, fields, span });
+    }
+
+    fn on_enter(&self, id: &Id, ctx: Context<'_, S>) {
+        if let Some(at) = ctx.span(id).and_then(|span| span_index(&span)) {
+            store().spans[at].was_entered = true;
+        }
     }
 
     fn on_close(&self, id: Id, ctx: Context<'_, S>) {
