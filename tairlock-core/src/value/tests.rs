@@ -1,4 +1,4 @@
-//! Tests of the options of a value, its codecs and its working copy.
+//! Tests of the options of a value, and of its codecs.
 
 use super::*;
 use crate::Error;
@@ -31,51 +31,6 @@ fn initial_version_must_allow_a_change() {
         let error = request().initial_version(given).unwrap_err();
         assert_eq!(error, ConfigError::VersionOutOfRange { given });
     }
-}
-
-#[test]
-fn working_copy_begins_with_the_default() {
-    let request = ValueRequest { default: Some(bytes("3")), ..request() };
-    let decode = |request, copy| WorkingCopy::new(request, Codec::INTEGER).decode(copy).unwrap();
-    let (stored, plain) = (bytes("7"), request.clone().without_default());
-    assert_eq!(decode(&request, Some(&stored)), Some(7));
-    assert_eq!(decode(&request, None), Some(3));
-    assert_eq!(decode(&plain, None), None);
-}
-
-#[test]
-fn default_that_is_left_as_it_is_is_written() {
-    let request = ValueRequest { default: Some(bytes("3")), ..request() };
-    let mut copy = WorkingCopy::new(&request, Codec::INTEGER);
-    copy.decode(None).unwrap();
-    assert_eq!(copy.diff(Some(&3)).unwrap(), Change::Write(bytes("3")));
-    assert_eq!(copy.diff(None).unwrap(), Change::Nothing);
-}
-
-#[test]
-fn value_above_64_mib_is_read_but_not_written() {
-    let (key, mut value) = (request().key, vec![0; 64 << 20]);
-    assert!(Codec::BYTES.encode(&key, &value).is_ok());
-    value.push(0);
-    let error = Codec::BYTES.encode(&key, &value).map(drop).unwrap_err().to_string();
-    assert!(error.contains("67108865 bytes, and the limit is 64 MiB; split it"), "{error}");
-
-    let mut copy = WorkingCopy::new(&request(), Codec::BYTES);
-    let mut stored = copy.decode(Some(&value.into())).unwrap().unwrap();
-    assert_eq!(copy.diff(Some(&stored)).unwrap(), Change::Nothing);
-    assert_eq!(copy.diff(None).unwrap(), Change::Remove);
-    assert!(matches!(copy.diff(Some(&vec![1])), Ok(Change::Write(_))));
-    stored[0] = 1;
-    assert!(matches!(copy.diff(Some(&stored)), Err(Error::Encode { .. })));
-}
-
-#[test]
-fn equal_value_in_other_bytes_is_no_change() {
-    let mut copy = WorkingCopy::new(&request(), Codec::INTEGER);
-    copy.decode(Some(&bytes("+07"))).unwrap();
-    assert_eq!(copy.diff(Some(&7)).unwrap(), Change::Nothing);
-    assert_eq!(copy.diff(Some(&8)).unwrap(), Change::Write(bytes("8")));
-    assert_eq!(copy.diff(None).unwrap(), Change::Remove);
 }
 
 #[test]

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use tairlock_core::{
-    driver::value::UpdateCall,
+    driver::value::{UpdateCall, working_copy::WorkingCopy},
     proto::CacheEntry,
     scope::nested_update::Body,
     time::Clock,
-    value::{Change, ValueRequest, WorkingCopy},
+    value::{Change, ValueRequest},
 };
 
 use crate::{

@@ -3,9 +3,12 @@
 use std::fmt;
 
 use tairlock_core::{
-    driver::value::several::{Member, SeveralValues, Stored},
+    driver::value::{
+        several::{Member, SeveralValues, Stored},
+        working_copy::WorkingCopy,
+    },
     scope::nested_update::Body,
-    value::{Change, WorkingCopy},
+    value::Change,
 };
 
 use crate::{

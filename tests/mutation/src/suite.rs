@@ -71,6 +71,7 @@ static SUITES: &[Suite] = &[
     all(Level::Memory, "once_records"),
     all(Level::Memory, "shutdown"),
     all(Level::Memory, "value_updates"),
+    all(Level::Memory, "other_versions"),
     Suite {
         prefixes: &[
             "scenarios::",

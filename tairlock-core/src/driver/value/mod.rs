@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod several;
+pub mod working_copy;
 
 use std::{
     fmt,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tairlock::{Error, Expiry, optimistic_retry, testing::TestStore};
+use tairlock::{Codec, Error, Expiry, optimistic_retry, testing::TestStore};
 
 use crate::secs;
 
@@ -109,6 +109,91 @@ async fn unknown_fields_have_the_stated_limits() -> anyhow::Result<()> {
     assert!(text.contains(r#""is_frozen":false"#) && text.contains(r#""large":2.5e"#), "{text}");
     let renamed = client.versioned::<Renamed>("account").read().await;
     assert!(matches!(renamed, Err(Error::Decode { .. })), "{renamed:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn unknown_beside_another_flattened_field_loses_the_update() -> anyhow::Result<()> {
+    #[derive(Serialize, Deserialize)]
+    struct Limits {
+        #[serde(flatten)]
+        by_region: std::collections::BTreeMap<String, u64>,
+        #[serde(flatten)]
+        unknown: serde_json::Map<String, serde_json::Value>,
+    }
+
+    let client = tairlock::Client::in_memory();
+    client.versioned("limits").create(&json!({"eu": 10})).await?;
+    let limits = client.versioned::<Limits>("limits");
+    limits.update(|it| anyhow::Ok(it.by_region.insert("eu".into(), 7))).await?;
+    assert_eq!(limits.read().await?.unwrap().value.by_region["eu"], 10);
+    Ok(())
+}
+
+#[derive(Serialize, Deserialize)]
+enum Status {
+    Active,
+    Closed,
+    /// Deploy this first, as the last variant, so that the program keeps those of later versions.
+    #[serde(untagged)]
+    Unknown(serde_json::Value),
+}
+
+#[tokio::test]
+async fn untagged_variant_keeps_newer_variants_and_other_erases_them() -> anyhow::Result<()> {
+    #[derive(Serialize, Deserialize)]
+    enum NaiveStatus {
+        Active,
+        #[serde(other)]
+        Unknown,
+    }
+
+    let client = tairlock::Client::in_memory();
+    let stored = client.versioned::<serde_json::Value>("account");
+    let account = client.versioned::<(u64, Status)>("account");
+    for (status, is_known) in [
+        (json!("Closed"), true),
+        (json!({"Disputed": {"case": 7}}), false),
+        (json!("Frozen"), false),
+    ] {
+        stored.overwrite(&json!([5, status])).await?;
+        let seen = account.update(|(cents, status)| {
+            *cents += 1;
+            anyhow::Ok(!matches!(status, Status::Unknown(_)))
+        });
+        assert_eq!(seen.await?, is_known);
+        assert_eq!(stored.read().await?.unwrap().value, json!([6, status]));
+    }
+
+    let naive = client.versioned::<(u64, NaiveStatus)>("account");
+    naive.update(|(cents, _)| anyhow::Ok(std::mem::take(cents))).await?;
+    assert_eq!(stored.read().await?.unwrap().value, json!([0, "Unknown"]));
+    Ok(())
+}
+
+#[derive(Serialize, Deserialize)]
+struct Wallet {
+    cents: u64,
+}
+
+#[optimistic_retry(key = "wallet:{user}", codec = Codec::STRICT_JSON)]
+async fn deposit(#[value] wallet: &mut Wallet, user: u64, cents: u64) -> Result<(), Error> {
+    wallet.cents += cents;
+    Ok(())
+}
+
+#[tokio::test]
+async fn strict_codec_refuses_only_the_values_that_use_a_newer_field() -> anyhow::Result<()> {
+    let store = TestStore::new();
+    let [frozen, usual] =
+        ["wallet:1", "wallet:2"].map(|key| store.client().versioned::<serde_json::Value>(key));
+    frozen.create(&json!({"cents": 5, "frozen_by": "audit"})).await?;
+    usual.create(&json!({"cents": 5, "frozen_by": null})).await?;
+
+    assert!(matches!(store.run(deposit(1, 1)).await, Err(Error::Decode { .. })));
+    assert_eq!(frozen.read().await?.unwrap().value, json!({"cents": 5, "frozen_by": "audit"}));
+    store.run(deposit(2, 1)).await?;
+    assert_eq!(usual.read().await?.unwrap().value, json!({"cents": 6}));
     Ok(())
 }
 
