@@ -56,8 +56,7 @@ pub struct LeaseManager<R> {
     limit: Duration,
     fence_retention: FenceRetention,
     timers_of_tasks: Timers,
-    /// `None` if there is one node only.
-    node_lookup: Option<NodeLookup>,
+    node_lookup: NodeLookup,
     /// The client's callers, whose tokens are released if they are overdue.
     keys: Arc<Keys>,
     has_queues: bool,
@@ -128,7 +127,7 @@ impl<R: Clone> LeaseManager<R> {
             limit,
             fence_retention: FenceRetention::DEFAULT,
             timers_of_tasks: Timers::default(),
-            node_lookup: None,
+            node_lookup: NodeLookup::default(),
             keys: Arc::default(),
             has_queues: false,
             leases: HashMap::default(),
@@ -161,7 +160,7 @@ impl<R: Clone> LeaseManager<R> {
         self,
         lookup: impl Fn(&Key) -> Option<Address> + Send + Sync + 'static,
     ) -> Self {
-        Self { node_lookup: Some(NodeLookup(Arc::new(lookup))), ..self }
+        Self { node_lookup: NodeLookup::new(Arc::new(lookup)), ..self }
     }
 
     /// Lets the releases of confirmed locks be repeated after `disruptions`.
@@ -389,7 +388,7 @@ impl<R: Clone> LeaseManager<R> {
     }
 
     fn node_of(&self, key: &Key) -> Option<Address> {
-        self.node_lookup.as_ref().and_then(|lookup| lookup.0(key))
+        self.node_lookup.node_of(key)
     }
 
     fn queue_of(&mut self, key: &Key) -> &mut NodeQueue {

@@ -23,11 +23,22 @@ pub enum LeaseChannel<R> {
     Tracking,
 }
 
-/// The map from keys to the nodes of a cluster.
-#[derive(Clone)]
-pub(super) struct NodeLookup(pub(super) Arc<NodeOf>);
+/// The map from keys to the nodes of a cluster. The default is that of a single server.
+#[derive(Clone, Default)]
+pub(super) struct NodeLookup(Option<Arc<NodeOf>>);
 
 type NodeOf = dyn Fn(&Key) -> Option<Address> + Send + Sync;
+
+impl NodeLookup {
+    pub(super) fn new(lookup: Arc<NodeOf>) -> Self {
+        Self(Some(lookup))
+    }
+
+    /// Returns the node that has `key`; `None` on a single server, or if the node is unknown.
+    pub(super) fn node_of(&self, key: &Key) -> Option<Address> {
+        self.0.as_ref()?(key)
+    }
+}
 
 impl fmt::Debug for NodeLookup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -33,8 +33,7 @@ impl<R: Clone> LeaseManager<R> {
             }
             self.timers.pop_first();
         }
-        let lookup = self.node_lookup.as_ref();
-        let node_of = |key: &_| lookup.and_then(|lookup| lookup.0(key));
+        let node_of = |key: &_| self.node_lookup.node_of(key);
         self.releases.collect(node_of, now);
         if let Some(repetitions) = &mut self.repetitions {
             repetitions.review(node_of, now);
@@ -96,8 +95,7 @@ impl<R: Clone> StateMachine for LeaseManager<R> {
         self.has_progress |= self.on_watched_read(id, &reply, now);
         let Some(in_flight) = self.in_flight.remove(&id) else { return };
         self.has_progress = true;
-        let lookup = self.node_lookup.as_ref();
-        let node_of = |key: &_| lookup.and_then(|lookup| lookup.0(key));
+        let node_of = |key: &_| self.node_lookup.node_of(key);
         match in_flight {
             InFlight::Releases(sent) => {
                 let remember = |release| {
