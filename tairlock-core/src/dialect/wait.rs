@@ -135,7 +135,7 @@ pub fn parse_wait_check(response: Result<Response, BackendError>) -> Result<u32,
     let error = match response {
         Ok(Response::AckedReplicas(acked @ ..TOO_MANY_REPLICAS)) => return Ok(acked),
         // Only a real `WAIT` says this. The write's own refusal then leads to the primary.
-        Err(error) if error.to_string() == IS_REPLICA => return Ok(0),
+        Err(error) if error.confirm_failure == Some(ConfirmFailure::OnReplica) => return Ok(0),
         Ok(_) => BackendError::new(
             BackendErrorKind::Unsupported,
             "a proxy answers WAIT by itself, without asking the replicas, so nothing can be \
@@ -172,7 +172,8 @@ fn unexpected(reply: Reply) -> Decoded {
     match reply {
         // The server has become a replica since the connection was opened.
         Reply::Error(error) if error.to_string().contains("cannot be used with replica") => {
-            Decoded::Error(BackendError::new(BackendErrorKind::ReadOnly, IS_REPLICA))
+            let error = BackendError::new(BackendErrorKind::ReadOnly, IS_REPLICA);
+            Decoded::Error(error.with_confirm_failure(ConfirmFailure::OnReplica))
         }
         other => Decoded::unexpected(other),
     }

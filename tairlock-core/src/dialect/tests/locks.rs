@@ -98,6 +98,16 @@ fn own_file_counts_beside_replicas_and_a_replica_confirms_nothing() {
 }
 
 #[test]
+fn wait_check_knows_a_replica_by_its_reply_and_not_by_the_text_of_the_error() {
+    let refusal = |line| once(&wait_check(Duration::ZERO), error(line)).unwrap_err();
+    let replica = refusal("ERR WAIT cannot be used with replica instances.");
+    assert_eq!(parse_wait_check(Err(replica.clone())), Ok(0));
+    assert_eq!(parse_wait_check(Err(replica.with_hint("connect to the primary"))), Ok(0));
+    // A proxy that echoes `WAIT` may say this during a failover.
+    fails(parse_wait_check(Err(refusal("READONLY not now"))), ReadOnly, "not now");
+}
+
+#[test]
 fn repeated_acquire_recognises_its_own_token() {
     let acquire = Op::Acquire { key: key(), token: token(), ttl: Ttl::DEFAULT };
     assert_eq!(once(&acquire, bytes("t")), Ok(Response::AlreadyHeld));
