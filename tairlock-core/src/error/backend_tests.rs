@@ -15,6 +15,7 @@ fn only_a_listed_refusal_proves_that_nothing_ran() {
         ("no upstream host", NotReady, false),
         ("ERR Command is not available: 'CAS'", Unsupported, false),
         ("ERR command is not available during the switchover", Server, true),
+        ("ERR Could not find scripting engine 'lua'", Unsupported, false),
         ("unsupported command 'CAD'", Unsupported, false),
         ("ERR (ERR_IAM_OTHER) Memorystore IAM authentication backend error.", NotReady, false),
         ("ERR service is not available", NotReady, false),

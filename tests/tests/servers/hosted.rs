@@ -20,13 +20,14 @@ use tairlock_tests::{
     exchange::send,
     hosted::Hosted,
     proxy::{Fault, Profile, broken_rule},
-    real_time::wait_until,
+    real_time::{await_renewal, wait_until},
     server::Twemproxy,
     targets::tair,
 };
 
 use crate::{
-    HANG_TIMEOUT, client_at, fairness::await_queue_length, for_each_driver, refusal, take,
+    HANG_TIMEOUT, client_at, fairness::await_queue_length, for_each_driver, patient_client_at,
+    refusal, take,
 };
 
 for_each_driver!(
@@ -36,6 +37,7 @@ for_each_driver!(
     no_result_rests_on_a_replica,
     nil_for_a_busy_key_is_no_grant,
     no_lock_is_granted_while_scripts_are_off,
+    locks_work_on_valkey_without_its_lua_module,
     user_without_scripts_reads_and_forces_a_release,
     write_succeeds_after_an_idle_disconnect,
 );
@@ -242,6 +244,23 @@ fn no_lock_is_granted_while_scripts_are_off(driver: &dyn Driver) {
         assert!(error.to_string().contains("switch scripts on"), "{error}");
     }
     assert!(client.inspect(b"k").expect("inspect").is_none(), "nothing was granted");
+}
+
+fn locks_work_on_valkey_without_its_lua_module(driver: &dyn Driver) {
+    let server = Server::valkey9().config(["enable-module-command", "yes"]);
+    let server = server.start().expect("a server");
+    let unloaded = redis::cmd("MODULE").arg(&["UNLOAD", "lua"]).exec(&mut server.cli());
+    unloaded.expect("Valkey 9.1 or later");
+    let client = patient_client_at(driver, server.url());
+    await_renewal(take(&*client, &LockOptions::new("held").ttl(6_000)).lease());
+
+    let foreign = ["busy", "other", "PX", "500"];
+    redis::cmd("SET").arg(&foreign).exec(&mut server.cli()).expect("SET");
+    take(&*client, &LockOptions { wait: HANG_TIMEOUT, ..LockOptions::new("busy") });
+
+    let error = increment(&*client.value(&ValueOptions::new("v"))).expect_err("no scripts");
+    assert_eq!(kind(&error), Some(BackendErrorKind::Unsupported), "{error}");
+    assert!(error.to_string().contains("Valkey: the module `lua`"), "{error}");
 }
 
 fn user_without_scripts_reads_and_forces_a_release(driver: &dyn Driver) {
