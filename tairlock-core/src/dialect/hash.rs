@@ -23,6 +23,12 @@ static REMOVE: LuaScript = lua_script!("value_base.lua", "value_load.lua", "valu
 /// The length of a SHA-1 digest in hexadecimal. Only shorter values stand for themselves, so none is taken for a digest.
 const DIGEST_DIGITS: usize = 40;
 
+/// The kind of a hash that is no versioned value, such as a fenced one.
+pub(super) const OTHER_HASH: &str = "hash with other fields";
+
+/// The beginning of the error for a key of another kind.
+const HOLDS: &str = "the key holds a ";
+
 /// The actions on a versioned value, as scripts on a hash.
 pub(super) static HASH: ScriptEncoding =
     script_encoding!(|params, form| encode([&READ, &SWAP, &PUT, &REMOVE], params, form), decode);
@@ -131,7 +137,7 @@ impl ScriptReply {
             b"gone" => Some(Self::Removed),
             b"end" => Some(Self::VersionExhausted),
             b"kind" => match next()?.as_slice() {
-                b"hash" => Some(Self::Kind("hash without those of a versioned value".to_owned())),
+                b"hash" => Some(Self::Kind(OTHER_HASH.to_owned())),
                 kind => Some(Self::Kind(String::from_utf8_lossy(kind).into_owned())),
             },
             _ => None,
@@ -151,8 +157,15 @@ fn number(text: &[u8]) -> Option<u64> {
 
 /// Returns the error for a key that holds a `kind`. `here` describes the type of a versioned value.
 pub(super) fn wrong_type(kind: &str, here: &str) -> BackendError {
-    let text = format!("the key holds a {kind}, and no versioned value; {here}");
+    let text = format!("{HOLDS}{kind}, and no versioned value; {here}");
     BackendError::new(BackendErrorKind::WrongType, text)
+}
+
+/// Returns whether `error` names a kind that is no versioned value under any command set.
+pub(super) fn names_foreign_kind(error: &BackendError) -> bool {
+    let text = error.to_string();
+    let kind = text.strip_prefix(HOLDS).and_then(|rest| rest.split(',').next());
+    matches!(kind, Some("string" | "list" | "set" | "zset" | "stream" | OTHER_HASH))
 }
 
 fn written(command: Command, new: &NewValue) -> Command {

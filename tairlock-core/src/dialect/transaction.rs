@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use super::{
     Command, Decoded, Encoding, OpArgs, OpParams, Probe, Reply,
     exstring::{ExString, unexpected_of_script},
-    hash::{HASH, base_bytes, begin, expiry, version_in, wrong_type},
+    hash::{HASH, OTHER_HASH, base_bytes, begin, expiry, version_in, wrong_type},
     lua::{Form, LuaScript, ScriptEncoding, lua_script, script_encoding},
     moved::MOVED_HASH,
 };
@@ -47,7 +47,7 @@ pub(super) static HASHES: ValueForm = ValueForm {
     one: &HASH,
     several: &script_encoding!(
         |params, form| encode(&HASH_SCRIPTS, params.transaction(), form),
-        |params, reply| decode(params.transaction(), reply, Decoded::unexpected)
+        |params, reply| decode(params.transaction(), reply, OTHER_HASH, Decoded::unexpected)
     ),
 };
 
@@ -60,7 +60,7 @@ pub(super) static TAIR_STRINGS: ValueForm = ValueForm {
             let has_hash = matches!(&reply, Reply::Array(words) if matches!(
                 &words[..], [Reply::Bytes(word), Reply::Bytes(kind), _] if word == b"kind" && kind == b"hash"
             ));
-            let decoded = decode(params.transaction(), reply, unexpected_of_script);
+            let decoded = decode(params.transaction(), reply, "hash", unexpected_of_script);
             if has_hash { Decoded::NoTairString(Box::new(decoded)) } else { decoded }
         }
     ),
@@ -71,7 +71,7 @@ pub(super) static MOVED: ValueForm = ValueForm {
     one: &MOVED_HASH,
     several: &script_encoding!(
         |params, form| encode(&MIXED_SCRIPTS, params.transaction(), form),
-        |params, reply| decode(params.transaction(), reply, unexpected_of_script)
+        |params, reply| decode(params.transaction(), reply, OTHER_HASH, unexpected_of_script)
     ),
 };
 
@@ -176,7 +176,13 @@ fn part(command: Command, Part { expected, action, .. }: &Part) -> Command {
     }
 }
 
-fn decode(transaction: &Transaction, reply: Reply, unexpected: fn(Reply) -> Decoded) -> Decoded {
+/// `hash` describes a hash that the script has refused. A script for TairStrings reads no fields.
+fn decode(
+    transaction: &Transaction,
+    reply: Reply,
+    hash: &str,
+    unexpected: fn(Reply) -> Decoded,
+) -> Decoded {
     let words = match reply {
         Reply::Array(words) => words,
         // From a node of a cluster that was given as one server, or from Tair's proxy. No retry would help.
@@ -193,7 +199,7 @@ fn decode(transaction: &Transaction, reply: Reply, unexpected: fn(Reply) -> Deco
         Reply::Ok => Some(&b"OK"[..]),
         _ => None,
     });
-    match words.collect::<Option<Vec<_>>>().and_then(|words| response(transaction, &words)) {
+    match words.collect::<Option<Vec<_>>>().and_then(|words| response(transaction, &words, hash)) {
         Some(Ok(response)) => Decoded::Response(response),
         Some(Err(error)) => Decoded::Error(error),
         None => {
@@ -204,7 +210,11 @@ fn decode(transaction: &Transaction, reply: Reply, unexpected: fn(Reply) -> Deco
 }
 
 /// Parses the words of the script's reply; `None` if it has no such reply.
-fn response(transaction: &Transaction, words: &[&[u8]]) -> Option<Result<Response, BackendError>> {
+fn response(
+    transaction: &Transaction,
+    words: &[&[u8]],
+    hash: &str,
+) -> Option<Result<Response, BackendError>> {
     let number = |text: &[u8]| str::from_utf8(text).ok()?.parse::<u64>().ok();
     let part_at =
         |index| transaction.parts.get(usize::try_from(number(index)?).ok()?.checked_sub(1)?);
@@ -212,6 +222,7 @@ fn response(transaction: &Transaction, words: &[&[u8]]) -> Option<Result<Respons
         |kind: &str, part: &Part| wrong_type(kind, &format!("that key is {:?}", part.key));
     Some(match *words {
         [b"done"] => Ok(Response::Committed),
+        [b"kind", b"hash", index] => Err(foreign(hash, part_at(index)?)),
         [b"kind", kind, index] => Err(foreign(&String::from_utf8_lossy(kind), part_at(index)?)),
         [b"far", _, index] => {
             let text = format!(

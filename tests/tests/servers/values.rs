@@ -392,6 +392,7 @@ fn hash_and_tairstring_are_not_mixed(driver: &dyn Driver) {
             );
             let reported = error.to_string();
             assert!(reported.contains(found) && reported.contains(here), "{reported}");
+            assert!(reported.contains("`command_set`"), "{reported}");
         }
     }
     assert_eq!(

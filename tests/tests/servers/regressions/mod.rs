@@ -20,5 +20,6 @@ mod renewal_overwrites_another_key;
 mod resize_undone_by_late_release;
 mod update_lost_after_failover;
 mod update_starved_by_nearer_client;
+mod value_of_another_kind_blames_command_set;
 mod waiters_passed_by_later_callers;
 mod write_reported_as_not_executed;
