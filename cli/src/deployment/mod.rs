@@ -11,8 +11,8 @@ use tairlock_core::{
     driver::redis::{
         address,
         deployment::{
-            Deployment as Servers, padding_warnings, prefix_flag_warning, read_command_set,
-            read_confirm, read_ttl,
+            Deployment as Servers, doubt_warnings, padding_warnings, prefix_flag_warning,
+            read_command_set, read_confirm, read_ttl,
         },
         tls::choose_cryptography,
     },
@@ -46,6 +46,8 @@ impl Deployment {
     fn parse(arguments: &TargetArguments) -> Result<Self, ConfigError> {
         choose_cryptography();
         warn_of_padding(&arguments.prefix);
+        // The parser of `--timeout` has explained the time in that flag's variable.
+        doubt_warnings(&["ttl", "confirm"], env::var_os).iter().for_each(|warning| report(warning));
         let mut options = UrlOptions::default();
         let servers = arguments.settings().open(&mut options)?;
         if let Some(ignored) = options.check(arguments.prefix.as_bytes())? {

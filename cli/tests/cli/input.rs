@@ -1,6 +1,8 @@
 //! Times, keys and other text as people type them, and as other programs store them.
 
-use crate::fixtures::server;
+use std::process::Command;
+
+use crate::fixtures::{TAIRLOCK, server};
 
 const UUID: &str = "6d2705e7-cb6f-40f4-bab3-723327937a36";
 
@@ -24,6 +26,17 @@ fn time_that_was_probably_meant_otherwise_is_explained() {
     let endless = ["--wait", "--kill-after", "--timeout", "--max-hold"].map(|it| [it, "forever"]);
     let ran = cli.output(&[&["run", "job"], endless.as_flattened(), &["true"]].concat());
     assert_eq!((ran.code, &*ran.stderr), (Some(0), ""));
+}
+
+#[test]
+fn doubtful_time_in_a_variable_is_explained_once() {
+    let (_server, cli) = server();
+    for name in ["TAIRLOCK_TTL", "TAIRLOCK_TIMEOUT"] {
+        let mut command = Command::new("env");
+        let command = command.args([&format!("{name}=1 30s"), TAIRLOCK, "run", "job", "true"]);
+        let ran = cli.output_of(command);
+        assert_eq!(ran.stderr.matches("give each its unit").count(), 1, "{name}: {ran:?}");
+    }
 }
 
 #[test]

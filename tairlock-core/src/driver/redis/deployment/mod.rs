@@ -2,6 +2,7 @@
 
 #[cfg(feature = "rustls")]
 mod certificate_files;
+mod doubts;
 mod environment;
 mod padding;
 mod secret_file;
@@ -10,6 +11,7 @@ mod settings;
 mod tests;
 mod url;
 
+pub use doubts::doubt_warnings;
 pub use environment::{
     Environment, is_on, parse_confirm, read_command_set, read_confirm, read_ttl,
     warn_of_ignored_variables,
