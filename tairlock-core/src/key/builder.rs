@@ -22,7 +22,7 @@ pub(crate) fn has_empty_value(key: &[u8]) -> bool {
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be a value in a key",
     label = "a value in a key is formatted with `Display`",
-    note = "name a part of it, as in `{{order.id}}`, or write an expression, as in `key = format!(\"…\")`"
+    note = "name a part of it, as in `{{order.id}}`, or write an expression, as in `key = KeyBuilder::new().literal(\"…\").value(&…)`"
 )]
 pub trait KeyValue: Display {}
 

@@ -21,7 +21,7 @@ option_table! {
     "mode"      mode:      Mode,          "mode = read",                           ["read", "write", "shared", "exclusive", "rw", "access"];
     "permits"   permits:   PermitCount,   "permits = 3",                           ["semaphore", "permit", "concurrency", "max_concurrent", "parallel"];
     "adopt_permits" adopt_permits: AdoptPermits, "adopt_permits = true",           ["adopt", "accept_permits"];
-    "ttl"       ttl:       Ttl,           "ttl = 5",                               ["lease_time", "expire", "expiry", "expires", "duration", "px", "ex"];
+    "ttl"       ttl:       Ttl,           "ttl = 30",                              ["lease_time", "expire", "expiry", "expires", "duration", "px", "ex"];
     "wait"      wait:      Wait,          "wait = \"500ms\"",                      ["timeout", "wait_time", "acquire_timeout", "max_wait"];
     "renew"     renew:     Flag,          "renew = false",                         ["renewal", "extend", "watchdog", "keep_alive"];
     "max_hold"  max_hold:  MaxHold,       "max_hold = \"5m\"",                     ["max_time", "limit", "at_most", "lock_at_most_for"];

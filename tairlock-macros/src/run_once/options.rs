@@ -24,7 +24,7 @@ option_table! {
     "key"     key:     Key,     "key = \"invoice:{id}\"",        ["id", "resource", "lock"];
     "keep"    keep:    Keep,    "keep = \"24h\"",                ["expire", "expire_after", "expiry", "retention", "cache", "time"];
     "wait"    wait:    Wait,    "wait = \"30s\"",                ["timeout", "wait_time", "max_wait"];
-    "ttl"     ttl:     Ttl,     "ttl = 5",                       ["lease_time"];
+    "ttl"     ttl:     Ttl,     "ttl = 30",                      ["lease_time"];
     "rerun_unknown" rerun_unknown: Flag, "rerun_unknown = true", ["rerun", "retry", "on_unknown", "on_incomplete"];
     "rerun_unknown_after" rerun_unknown_after: RerunAge, "rerun_unknown_after = \"10m\"", ["rerun_after", "retry_after", "min_age"];
     "fingerprint" fingerprint: Key, "fingerprint = \"{cents}:{currency}\"", ["hash", "digest", "arguments", "args", "payload"];

@@ -183,7 +183,8 @@ impl Scanner<'_> {
             Some(spec) => {
                 return error(&format!(
                     "`:{spec}` is not supported: a value is formatted with `Display`, and `:raw` is the \
-                     only format; for another one write an expression, as in `key = format!(\"…\")`"
+                     only format; for another one write an expression, as in \
+                     `key = KeyBuilder::new().literal(\"…\").value(&…)`"
                 ));
             }
         };
@@ -207,7 +208,8 @@ impl Scanner<'_> {
             return error(&format!(
                 "`{name}` is not allowed in a template: a value is an argument, a field, a tuple index or \
                  a method without arguments (`{{order_id}}`, `{{req.id}}`, `{{self.0}}`, `{{req.id()}}`); \
-                 for anything else write an expression, as in `key = format!(\"…\")`"
+                 for anything else write an expression, as in \
+                 `key = KeyBuilder::new().literal(\"…\").value(&…)`"
             ));
         }
         Ok((respan(expr.to_token_stream(), self.span(range.start..range.start + name.len())), raw))

@@ -141,7 +141,7 @@ impl DurationRange {
 
     fn forms(&self) -> String {
         format!(
-            "write seconds (`{0} = 5`, `{0} = 0.5`), text with a unit (`{0} = \"1500ms\"`; {1}), or \
+            "write seconds (`{0} = 30`, `{0} = 0.5`), text with a unit (`{0} = \"1500ms\"`; {1}), or \
              an expression of type `Duration`",
             self.option, UNIT_NAMES,
         )
