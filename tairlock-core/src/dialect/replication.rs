@@ -16,6 +16,8 @@ pub(super) struct ListedReplica {
     pub(super) is_loading: bool,
     /// The seconds since its last sign of life.
     pub(super) lag: Option<u64>,
+    /// Whether this is the connection that carries the copy in Valkey's dual-channel replication.
+    is_rdb_channel: bool,
 }
 
 impl ListedReplica {
@@ -23,6 +25,11 @@ impl ListedReplica {
     /// acknowledges writes is no backup, because `WAIT` counts it in place of a replica.
     pub(super) fn is_backup(&self) -> bool {
         self.address.ends_with(":0") && self.is_loading
+    }
+
+    /// Returns whether this is the second line of a replica, whose main channel is among `all`.
+    pub(super) fn is_second_channel(&self, all: &[Self]) -> bool {
+        self.is_rdb_channel && all.iter().any(|it| !it.is_rdb_channel && it.address == self.address)
     }
 }
 
@@ -37,6 +44,7 @@ pub(super) fn listed_replicas(info: &str) -> impl Iterator<Item = ListedReplica>
             is_online: part("state=") == Some("online"),
             is_loading: part("offset=").is_some_and(|it| is_loading(it.as_bytes())),
             lag: part("lag=").and_then(|lag| lag.parse().ok()),
+            is_rdb_channel: part("type=") == Some("rdb-channel"),
         })
     })
 }

@@ -37,8 +37,7 @@ pub(super) fn undisclosed(facts: &Facts, findings: &mut Vec<Finding>) {
     ] {
         if !is_known {
             let reason = format!("the server does not disclose whether it {question}");
-            let remedy =
-                format!("check that it has {setting}, or what its vendor has in their place");
+            let remedy = format!("check that the server has {setting}, or its vendor's equivalent");
             findings.push(Finding::notice(NOT_EXAMINED, reason, remedy));
         }
     }

@@ -15,8 +15,9 @@ pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
     let Some(cluster) = &diagnosis.cluster else { return };
     let finding = if diagnosis.census.is_some() { Finding::warning } else { Finding::notice };
     for id in &cluster.stale {
-        let reason = "the cluster keeps the entry of a former replica (`noaddr`), and never flags \
-                      it as failed: `degrading` waits for it whenever a replica is missing";
+        let reason = "`degrading` waits for a former replica whenever another replica is missing: \
+                      the cluster keeps the former replica's entry (`noaddr`), and never flags it \
+                      as failed";
         let remedy = format!("send `CLUSTER FORGET {id}` to every node within a minute");
         findings.push(finding(SUBJECT, reason, remedy));
     }
@@ -38,8 +39,8 @@ fn misspelt_by_sentinels(replicas: &[Replica], survey: &SentinelSurvey) -> Optio
         Some((place, reached().filter(|it| !is_among(it, replicas)).find(is_alias)?))
     })?;
     let reason = format!(
-        "the primary lists a replica as {place}, and the sentinels list {other}: while another \
-         replica is missing, each write waits up to a second for their next `PING`"
+        "each write takes up to 1 s longer while another replica is missing, because the primary \
+         lists a replica as {place}, and the sentinels list {other}"
     );
     let remedy = "use host names everywhere or nowhere: `replica-announce-ip` on each server, and \
                   `resolve-hostnames` and `announce-hostnames` on each sentinel; then send \
@@ -51,8 +52,8 @@ fn misspelt_by_cluster(replicas: &[Replica], survey: &ClusterSurvey) -> Option<F
     let place = &replicas.iter().find(|it| !survey.replicas.contains(&it.place))?.place;
     let other = survey.replicas.iter().find(|it| !is_among(it, replicas))?;
     let reason = format!(
-        "the primary lists a replica as {place}, and the cluster lists {other}: nothing is \
-         confirmed while it loads a copy"
+        "nothing is confirmed while a replica loads its copy, because the primary lists a replica \
+         as {place}, and the cluster lists {other}"
     );
     let remedy = "set `replica-announce-ip` and `replica-announce-port` on each node to its \
                   address in `CLUSTER NODES`";

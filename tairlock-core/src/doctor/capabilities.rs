@@ -18,14 +18,9 @@ pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
             "see `CLUSTER INFO` and `CLUSTER NODES`",
         ));
     }
-    // Renewals are scripts on every server but Tair, and are too rare to matter.
-    if facts.by_script.contains(&"releases") {
-        let reason = "the server has no command for releases: a script needs one round trip too, and about twice the work";
-        let remedy = "nothing needs to be done; Valkey 9, Redis 8.4 and Tair have commands for it";
-        findings.push(Finding::notice("commands", reason, remedy));
-    }
     if facts.tracks == Some(false) {
-        let reason = "the server sends no invalidations: waiters poll, ten times a second or more";
+        let reason = "each waiter polls ten times a second or more, because the server sends no \
+                      invalidations";
         let remedy = "allow `CLIENT TRACKING`, where the server has it";
         findings.push(Finding::notice("waiting", reason, remedy));
     }
@@ -33,7 +28,10 @@ pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
         findings.push(no_queue(error, "grant the permissions for a queue of waiters"));
     }
     if let Some(error) = &diagnosis.hints_refused {
-        let reason = format!("a release cannot tell the next waiter, who may lose 1 s: {error}");
+        let reason = format!(
+            "a waiter may get a free lock 1 s late, because an unlock cannot tell the next \
+             waiter: {error}"
+        );
         let remedy = "grant it: `ACL SETUSER … +publish &tairlock:client:*`";
         findings.push(Finding::notice("waiting", reason, remedy));
     }

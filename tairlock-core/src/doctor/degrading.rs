@@ -20,8 +20,8 @@ pub(super) fn examine(
     }
     if let Some(minimum) = facts.min_replicas.filter(|minimum| *minimum > 0) {
         let reason = format!(
-            "`min-replicas-to-write` is {minimum}: the server refuses all writes below that \
-             number of replicas, so `confirm` cannot degrade further"
+            "the server refuses all writes with fewer replicas than {minimum}, even if `confirm` \
+             degrades: `min-replicas-to-write` is {minimum}"
         );
         let finding = if minimum >= all.into() { Finding::warning } else { Finding::notice };
         findings.push(finding(

@@ -34,9 +34,15 @@ impl Examination {
         let mut findings = [settings::advise(&diagnosis), findings(&diagnosis)].concat();
         access::undisclosed(&diagnosis.facts, &mut findings);
         if diagnosis.served != Served::All {
-            let tried = if diagnosis.served == Served::Unknown { "no node" } else { NO_OTHER_NODE };
+            let (tried, remedy) = if diagnosis.served == Served::Unknown {
+                ("no node", "examine a primary that has slots, as a user with `+cluster|nodes`")
+            } else {
+                (
+                    NO_OTHER_NODE,
+                    "examine every primary through `redis-cluster://`; a program needs the feature `cluster` for that",
+                )
+            };
             let reason = format!("{CLUSTER_NODE}, and locks were tried on {tried}");
-            let remedy = "examine every primary through `redis-cluster://`, as a user with `+cluster|nodes`; a client needs the feature `cluster`";
             findings.push(Finding::notice(NOT_EXAMINED, reason, remedy));
         }
         Self { report: Report::new(place, findings), served: diagnosis.served }
@@ -52,7 +58,8 @@ impl Examination {
     #[must_use]
     pub(crate) fn of_proxy(error: &BackendError) -> Self {
         let reason = format!(
-            "the connection is closed at `INFO`, as by a proxy, so eviction and persistence are unknown: {error}"
+            "eviction and persistence are unknown, because the connection is closed at `INFO`, as \
+             some proxies do: {error}"
         );
         let remedy = "run the doctor on each server behind the proxy";
         let findings = vec![Finding::notice(NOT_EXAMINED, reason, remedy)];

@@ -4,8 +4,8 @@ use super::{Diagnosis, Finding, Role};
 
 const SUBJECT: &str = "persistence";
 /// It names the file, because a restart undoes `CONFIG SET`, and then loads no append-only file.
-const ALWAYS: &str = "set `appendonly yes` and `appendfsync always`, in the configuration file too, or delay a restart \
-                      by the longest TTL";
+const ALWAYS: &str = "set `appendonly yes` and `appendfsync always`, in the configuration file \
+                      too; or keep a crashed server down until your longest TTL has passed";
 
 pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
     let facts = &diagnosis.facts;
@@ -33,7 +33,8 @@ pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
                 .collect();
             let longest = points.iter().map(|(seconds, _)| *seconds).max().unwrap_or_default();
             let reason = format!(
-                "there are only snapshots ({}): a crash loses the locks of the last {longest} s, or more if few keys change",
+                "a crash loses the locks of the last {longest} s, or more if few keys change: the \
+                 server writes only snapshots ({})",
                 each.join(", ")
             );
             findings.push(Finding::warning(SUBJECT, reason, ALWAYS));
@@ -71,8 +72,8 @@ fn appended(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
         findings.push(Finding::warning(SUBJECT, reason, remedy));
     }
     if facts.preamble == Some(false) && facts.role != Some(Role::Replica) {
-        let reason = "the append-only file has no snapshot, and loads slowly: no lock is granted \
-                until it is loaded";
+        let reason = "a restart stops locks for longer than necessary: the append-only file loads \
+                      slowly, because it does not begin with a snapshot";
         findings.push(Finding::notice(SUBJECT, reason, "set `aof-use-rdb-preamble yes`"));
     }
 }

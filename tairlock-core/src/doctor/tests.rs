@@ -47,6 +47,12 @@ fn healthy_server_has_no_findings() {
 }
 
 #[test]
+fn unlocking_by_a_script_needs_no_remedy_and_is_no_finding() {
+    let facts = Facts { by_script: vec!["renewals", "releases"], ..sound() };
+    assert_eq!(Report::of("a:6379", &facts).findings, []);
+}
+
+#[test]
 fn fault_yields_its_finding() {
     use Severity::{Critical, Notice, Warning};
     found("eviction", Critical, |facts| {
@@ -82,7 +88,6 @@ fn fault_yields_its_finding() {
     });
     assert!(text.contains("60.0 s behind"), "{text}");
     found("cluster", Critical, |facts| facts.cluster = Some(Some(false)));
-    found("commands", Notice, |facts| facts.by_script.push("releases"));
     found("commands", Notice, |facts| facts.waits_for_files = Some(false));
     found("waiting", Notice, |facts| facts.tracks = Some(false));
     let text = found("waiting", Notice, |facts| facts.queue_refused = Some("NOPERM".to_owned()));
@@ -143,7 +148,7 @@ fn confirmation_by_only_some_replicas_is_a_notice() {
     facts.replicas.push(Replica { place: "c:6379".to_owned(), online: true, lag: Some(0) });
     let report = Report::of("a", &facts);
     assert_eq!((report.worst(), report.is_sound()), (Some(Severity::Notice), true));
-    assert!(report.to_string().contains("1 of the primary's replicas, and it has 2"), "{report}");
+    assert!(report.to_string().contains("1 of the primary's 2 replicas"), "{report}");
     facts.confirmation = Some(2);
     assert_eq!(Report::of("a", &facts).worst(), None);
 }

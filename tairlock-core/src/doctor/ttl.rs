@@ -44,8 +44,8 @@ impl Pause {
     pub(super) fn explanation(&self) -> Finding {
         let Self { cause, seconds } = self;
         let reason = format!(
-            "no lock is renewed for up to {seconds} s during {cause}, which the client's TTL may \
-             not outlast"
+            "held locks can expire during {cause}: no lock is renewed for up to {seconds} s, and \
+             the client's TTL is too short for that"
         );
         Finding::notice(
             SETTINGS,

@@ -208,7 +208,7 @@ fn replaced_sentinel_and_another_spelling_stop_nothing_and_are_reported() {
         client.doctor().expect("a report").findings.iter().any(|it| it.reason.contains(text))
     };
     drop(client.lock("replaced").wait(HANG_TIMEOUT).acquire().expect("a lock"));
-    assert!(is_reported("still count 1 that are dead") && !is_reported("lists a replica as"));
+    assert!(is_reported("still count 1 dead sentinel that") && !is_reported("lists a replica as"));
     // Otherwise a sentinel may list the replica a second time, under its new address.
     let rarely = ["DEBUG", "info-period", "600000"];
     cmd("SENTINEL").arg(&rarely).exec(&mut deployment.sentinels()[0].cli()).expect("DEBUG");

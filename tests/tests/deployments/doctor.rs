@@ -127,13 +127,6 @@ fn every_misconfiguration_is_found(driver: &dyn Driver) {
         let report = examine(driver, server.url());
         assert_finding(&report, "persistence", Severity::Warning, "not flushed during a snapshot");
     }
-    let server = Server::redis62().start().expect("a server");
-    assert_finding(
-        &examine(driver, server.url()),
-        "commands",
-        Severity::Notice,
-        "no command for releases",
-    );
 }
 
 fn paused_replica_is_found(driver: &dyn Driver) {

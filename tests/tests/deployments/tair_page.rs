@@ -16,6 +16,7 @@ use crate::{for_either_driver, kind, push, take};
 
 for_either_driver!(
     doctor_gives_the_verdicts_of_the_page,
+    doctor_gives_one_true_finding_behind_the_proxy,
     failover_loses_no_confirmed_call,
     locks_resume_when_a_new_replica_is_built,
 );
@@ -72,6 +73,21 @@ fn doctor_gives_the_verdicts_of_the_page(driver: &dyn Driver) {
                 advice.map(|it| format!(", and advises `{}`", it.split(' ').next().unwrap()));
             let said = format!("{verdict}{}", advice.unwrap_or_default());
             assert_eq!(said, cell(row, column), "{architecture:?} with {column}:\n{report}");
+        }
+    }
+}
+
+fn doctor_gives_one_true_finding_behind_the_proxy(driver: &dyn Driver) {
+    for (architecture, cause) in
+        [(Architecture::Proxy, "a proxy answers WAIT by itself"), (Architecture::OldProxy, "WAIT")]
+    {
+        let instance = TairInstance::start(architecture, 1);
+        for column in ["1", "degrading:1:60s"] {
+            let report = confirming(driver, instance.url(), setting(column)).doctor().unwrap();
+            let serious: Vec<_> =
+                report.findings.iter().filter(|it| it.severity > Severity::Notice).collect();
+            assert!(matches!(serious[..], [it] if it.reason.contains(cause)), "{report}");
+            assert!(!report.to_string().contains("cluster"), "{report}");
         }
     }
 }

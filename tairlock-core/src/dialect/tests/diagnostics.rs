@@ -68,6 +68,39 @@ fn evicted_keys_are_critical_where_the_policy_is_not_disclosed() {
     assert_eq!(eviction(corrected), None);
 }
 
+/// The lines are those of Valkey 9.1.
+#[test]
+fn replica_with_two_channels_counts_once() {
+    let copy = "slave0:ip=h,port=1,state=wait_bgsave,offset=0,lag=0,type=rdb-channel";
+    let stream = "slave1:ip=h,port=1,state=bg_transfer,offset=0,lag=0,type=main-channel";
+    let other = "slave2:ip=h,port=2,state=online,offset=7,lag=0,type=replica";
+    for (lines, count) in
+        [(&[copy][..], 1), (&[copy, stream], 1), (&[stream], 1), (&[copy, other], 2)]
+    {
+        let info = format!("role:master\r\nmaster_replid:a\r\n{}\r\n", lines.join("\r\n"));
+        let found = diagnosis(&[("INFO", bytes(&info))]);
+        assert_eq!(found.facts.replicas.len(), count, "{lines:?}");
+        let report = Examination::of_server("a:6379", found, None).report.to_string();
+        assert!(report.contains(&format!("TAIRLOCK_CONFIRM=degrading:{count}:")), "{report}");
+    }
+}
+
+#[test]
+fn node_of_a_cluster_is_told_from_a_proxy_that_poses_as_one() {
+    let (composed, denied) = ("role:master\r\ncluster_enabled:1\r\n", || error("NOPERM no"));
+    let whole = &*format!("{composed}run_id:a\r\n");
+    for (info, id, set, is_node) in [
+        (composed, denied(), Reply::Ok, false),
+        (composed, denied(), error("MOVED 1 h:1"), true),
+        (composed, Reply::Int(4), Reply::Ok, true),
+        (whole, denied(), Reply::Ok, true),
+    ] {
+        let replies = [("INFO", bytes(info)), ("CLIENT ID", id), ("SET k - PX 10000", set)];
+        let report = Examination::of_server("a:6379", diagnosis(&replies), None).report;
+        assert_eq!(report.to_string().contains("a node of a cluster"), is_node, "{replies:?}");
+    }
+}
+
 #[test]
 fn settings_are_read_by_their_names() {
     let facts = facts(&[
