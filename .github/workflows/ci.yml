@@ -36,6 +36,9 @@ jobs:
           key: servers-${{ hashFiles('tests/install', 'tests/tairstring/**') }}
       - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt --target x86_64-unknown-linux-musl
       - uses: Swatinem/rust-cache@v2
+      # For tests/network. Ubuntu's AppArmor denies an ordinary user all capabilities in a new user namespace.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - run: sudo modprobe --all veth nf_tables nft_numgen sch_tbf
       - run: .ci/run
         timeout-minutes: ${{ env.TAIRLOCK_FULL && 350 || 60 }}
 

@@ -17,8 +17,17 @@ impl Certificates {
     ///
     /// What making or writing them says.
     pub fn create() -> io::Result<Self> {
+        Self::for_names(&["127.0.0.1", "localhost"])
+    }
+
+    /// As [`create`](Self::create), for a server with these names.
+    ///
+    /// # Errors
+    ///
+    /// What making or writing them says.
+    pub fn for_names(names: &[&str]) -> io::Result<Self> {
         let folder = super::folder::create()?;
-        write(&folder).map_err(io::Error::other)?;
+        write(&folder, names).map_err(io::Error::other)?;
         Ok(Self(Arc::new(folder)))
     }
 
@@ -79,7 +88,7 @@ impl Certificates {
     }
 }
 
-fn write(folder: &TempDir) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+fn write(folder: &TempDir, names: &[&str]) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.distinguished_name.push(DnType::CommonName, "tairlock's tests");
@@ -88,7 +97,8 @@ fn write(folder: &TempDir) -> Result<(), Box<dyn std::error::Error + Send + Sync
     fs::write(file("authority.crt"), authority.pem())?;
     for name in ["server", "client"] {
         let key = KeyPair::generate()?;
-        let mut params = CertificateParams::new(["127.0.0.1".to_owned(), "localhost".to_owned()])?;
+        let mut params =
+            CertificateParams::new(names.iter().map(|&it| it.into()).collect::<Vec<_>>())?;
         params.distinguished_name.push(DnType::CommonName, name);
         let signed = params.signed_by(&key, &authority)?;
         fs::write(file(&format!("{name}.crt")), signed.pem())?;
