@@ -23,6 +23,10 @@ pub const GRACE: Duration = ms(6_000);
 /// The timeout of `confirm`, in the seeds that set one.
 pub const CONFIRM_TIMEOUT: Duration = ms(3_000);
 
+/// Seeds that differ by a multiple of this number have the same scenario, with other arrivals,
+/// latencies and pauses.
+pub const STREAM: u64 = 1 << 40;
+
 #[derive(Clone, Debug)]
 pub struct Scenario {
     pub seed: u64,
@@ -77,7 +81,7 @@ impl Scenario {
     }
 
     pub fn draw(seed: u64) -> Self {
-        let (it, mut scenario) = (&mut Random::new(seed), Self::calm(seed));
+        let (it, mut scenario) = (&mut Random::new(seed % STREAM), Self::calm(seed));
         scenario.setup.is_pooled = it.chance(400);
         scenario.setup.response_timeout = ms(it.pick(&[500, 1_000, 1_000, 1_000, 1_000, 2_000]));
         scenario.setup.connect_timeout = scenario.setup.response_timeout.max(ms(1_000));
@@ -102,7 +106,7 @@ impl Scenario {
             scenario.troubles.push(Trouble::draw(it, &scenario, at));
         }
         // With a stream of its own, this draw leaves all else that a seed decides as it is.
-        scenario.draw_provider(&mut Random::new(seed ^ 1 << 62));
+        scenario.draw_provider(&mut Random::new((seed % STREAM) ^ 1 << 62));
         scenario
     }
 
