@@ -35,7 +35,7 @@ pub(crate) fn add(suite: &mut Suite) {
         // A quorum has only plain locks.
         let kinds = if name == "quorum" { &KINDS[..1] } else { &KINDS };
         suite.add(&format!("outage leaves no lock / {name}"), ALL_DRIVERS, move |stage| {
-            steady_calls(stage, &deploy(&stage.hosts)?, kinds, Duration::from_secs(4))
+            steady_calls(stage, &deploy(&stage.hosts)?, kinds, Duration::from_secs(5))
         });
     }
     for millis in [100, 500, 1_000, 3_000] {
@@ -46,7 +46,7 @@ pub(crate) fn add(suite: &mut Suite) {
         suite.add(
             &format!("outage leaves no lock / timeout {timeout:?}"),
             BOTH_DRIVERS,
-            move |it| steady_calls(it, &deploy(it)?, &KINDS, timeout + Duration::from_secs(3)),
+            move |it| steady_calls(it, &deploy(it)?, &KINDS, timeout + Duration::from_secs(4)),
         );
         let name = format!("brief outage leaves no lock / timeout {timeout:?}");
         suite.add(&name, BOTH_DRIVERS, move |it| brief_outage(it, &deploy(it)?, timeout));

@@ -8,7 +8,7 @@ use crate::{
     ALL_DRIVERS, BOTH_DRIVERS, Deploy, Stage, Suite,
     client::{Client, Outcome},
     deployment::{Deployment, SENTINEL_PORT, TLS_PORT},
-    hosts::Host,
+    hosts::{Host, Hosts},
     server::PORT,
 };
 
@@ -23,7 +23,7 @@ pub(crate) fn add(suite: &mut Suite) {
         ("host name with TLS", Deployment::tls, TLS_PORT),
         ("quorum", Deployment::quorum, PORT),
         ("cluster", Deployment::cluster, PORT),
-        ("sentinels", Deployment::sentinels, SENTINEL_PORT),
+        ("sentinel", behind_one_sentinel, SENTINEL_PORT),
         ("primary of sentinels", Deployment::sentinels, PORT),
     ];
     for (name, deploy, port) in forms {
@@ -49,6 +49,12 @@ pub(crate) fn add(suite: &mut Suite) {
     if suite.is_full {
         suite.add("starts outlast a loss of 1 %", BOTH_DRIVERS, starts_with_loss);
     }
+}
+
+/// With several sentinels, the second attempt at one can succeed before the first at another has failed.
+fn behind_one_sentinel(hosts: &Hosts) -> Result<Deployment> {
+    let url = format!("redis-sentinel://{}:{SENTINEL_PORT}#main", Host::SERVER.ip());
+    Ok(Deployment::sentinels(hosts)?.with("TAIRLOCK_URL", url))
 }
 
 fn start(stage: &Stage, deployment: Deployment) -> Result<Outcome> {
