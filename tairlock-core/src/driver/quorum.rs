@@ -146,9 +146,11 @@ impl QuorumConnection {
         op: &Op,
         timeout: Duration,
     ) -> Result<SharedConnection, BackendError> {
-        // On another connection, a release might overtake the grant that it takes back.
-        let is_release = matches!(op, Op::Release { .. } | Op::Retain(_));
-        if let Some(connection) = self.last_used(member).filter(|_| is_release) {
+        // On another connection, a release might overtake the grant that it takes back. But a broken
+        // connection may never reply again, and its socket options have ended that grant.
+        if matches!(op, Op::Release { .. } | Op::Retain(_))
+            && let Some(connection) = self.last_used(member).filter(|it| !it.is_broken())
+        {
             return Ok(connection);
         }
         let connection =

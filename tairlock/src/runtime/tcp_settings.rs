@@ -1,10 +1,12 @@
 //! The user's TCP settings, for sockets that redis-rs does not open.
 
 use redis::io::tcp::{TcpSettings, socket2::Socket};
+use tairlock_core::driver::redis::LINGER;
 
-/// Applies all settings but the linger time, which redis-rs does not expose.
+/// Applies all settings. redis-rs does not expose the linger time, but the core always sets the same.
 pub(crate) fn apply(settings: &TcpSettings, socket: &Socket) -> std::io::Result<()> {
     socket.set_tcp_nodelay(settings.nodelay())?;
+    socket.set_linger(Some(LINGER))?;
     if let Some(keepalive) = settings.keepalive() {
         socket.set_tcp_keepalive(keepalive)?;
     }
@@ -16,7 +18,7 @@ pub(crate) fn apply(settings: &TcpSettings, socket: &Socket) -> std::io::Result<
 /// Returns whether [`apply`] covers everything that is set, including options of later versions of redis-rs.
 #[cfg(feature = "tokio")]
 pub(crate) fn can_apply(settings: &TcpSettings) -> bool {
-    let mut known = TcpSettings::default().set_nodelay(settings.nodelay());
+    let mut known = TcpSettings::default().set_nodelay(settings.nodelay()).set_linger_time(LINGER);
     if let Some(keepalive) = settings.keepalive() {
         known = known.set_keepalive(keepalive.clone());
     }
@@ -43,7 +45,8 @@ mod tests {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
         apply(&settings, &socket).expect("valid settings");
         assert!(socket.tcp_nodelay().expect("an option") && socket.keepalive().expect("an option"));
-        assert!(can_apply(&settings));
-        assert!(!can_apply(&settings.set_linger_time(Duration::ZERO)));
+        assert_eq!(socket.linger().expect("an option"), Some(Duration::ZERO));
+        assert!(can_apply(&settings.clone().set_linger_time(LINGER)));
+        assert!(!can_apply(&settings.set_linger_time(Duration::from_secs(1))));
     }
 }

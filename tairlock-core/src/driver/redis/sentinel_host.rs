@@ -8,6 +8,7 @@ use super::{
     address_of,
     convert::resp2,
     host_name::{HostName, literal},
+    socket_options::with_socket_options,
     with_address,
 };
 use crate::{BackendError, driver::io::Io};
@@ -56,7 +57,8 @@ impl SentinelHost {
 }
 
 fn connect(sentinel: &Client, timeout: Duration) -> RedisResult<Connection> {
-    let connection = resp2(sentinel)?.get_connection_with_timeout(timeout)?;
+    let sentinel = with_socket_options(&resp2(sentinel)?, timeout)?;
+    let connection = sentinel.get_connection_with_timeout(timeout)?;
     connection.set_read_timeout(Some(timeout))?;
     connection.set_write_timeout(Some(timeout))?;
     Ok(connection)
