@@ -40,6 +40,7 @@ mod tair_service;
 mod tls;
 mod troubles;
 mod wait_check;
+mod wait_order;
 
 use std::{fmt::Debug, time::Duration};
 

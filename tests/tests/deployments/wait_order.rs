@@ -1,0 +1,164 @@
+//! Nothing long follows a `WAIT` that blocks, because Valkey 9 stalls a command that is split there.
+
+use std::{collections::HashMap, slice, time::Duration};
+
+use tairlock::Confirm;
+use tairlock_tests::{
+    HANG_TIMEOUT, Proxy, Server,
+    deployment::{Cluster, Replicated, Sentinels},
+    driver::{Config, Driver, LockOptions, OnceOptions, TestClient, ValueOptions},
+    proxy::Command,
+    real_time::wait_until,
+    test_server::Endpoint,
+};
+
+use crate::{
+    degrading::{pass_grace_period, send},
+    for_either_driver, key_at, take,
+};
+
+for_either_driver!(
+    endpoint_gets_nothing_long_behind_a_wait,
+    cluster_gets_nothing_long_behind_a_wait,
+    sentinels_primary_gets_nothing_long_behind_a_wait,
+    history_is_updated_without_a_further_round_trip,
+);
+
+/// The bytes that every TCP connection carries in one packet.
+const PACKET: usize = 536;
+
+const DEGRADING: Confirm = Confirm::degrading_after(2, Duration::from_secs(600));
+
+fn connect(driver: &dyn Driver, at: Endpoint, confirm: Confirm) -> Box<dyn TestClient> {
+    let confirm = Some(confirm.timeout(Duration::from_millis(80)));
+    let config = Config { confirm, confirms_writes: true, ..Config::patient(at) };
+    driver.connect(&config).expect("a client")
+}
+
+/// Makes confirmed calls with early and with separate waits. They fail while a replica is missing.
+fn call(client: &dyn TestClient, key: &str) {
+    let (large, timeout) = (vec![b'x'; 20_000], Duration::from_millis(200));
+    let lock = LockOptions::new(format!("{{{key}}}:lock")).ttl(600_000);
+    drop(client.acquire(&lock));
+    drop(client.acquire(&lock.fenced().wait(500)));
+    let value = ValueOptions { timeout, ..ValueOptions::new(format!("{{{key}}}:value")) };
+    drop(client.value(&value).overwrite(&large));
+    let once = OnceOptions { wait: timeout, ..OnceOptions::new(format!("{{{key}}}:run")) };
+    drop(client.once(&once, &mut |_| Ok(large.clone())));
+}
+
+/// Requires that a pipeline fits into one packet if a command follows a `WAIT` that can block.
+#[track_caller]
+fn assert_order(proxies: &[Proxy], situation: &str) {
+    let blocks = |command: &Command| command.is("WAIT") && !command.is("WAIT 0");
+    let mut waits = 0;
+    for proxy in proxies {
+        let mut commands = proxy.commands();
+        commands.sort_by_key(|it| (it.connection, it.round_trip));
+        let is_same =
+            |a: &Command, b: &Command| (a.connection, a.round_trip) == (b.connection, b.round_trip);
+        for pipeline in commands.chunk_by(is_same) {
+            let Some(at) = pipeline.iter().position(blocks) else { continue };
+            let bytes: usize =
+                pipeline.iter().flat_map(|it| &it.words).map(|it| it.len() + 8).sum();
+            let names: Vec<_> = pipeline.iter().map(Command::name).collect();
+            let is_last = at + 1 == pipeline.len();
+            assert!(is_last || bytes <= PACKET, "{situation}: {bytes} bytes in {names:?}");
+            waits += 1;
+        }
+        proxy.clear();
+    }
+    assert_ne!(waits, 0, "{situation}: nothing has waited for replicas");
+}
+
+fn endpoint_gets_nothing_long_behind_a_wait(driver: &dyn Driver) {
+    for (confirm, has_evalsha) in
+        [(Confirm::replicas(2), true), (DEGRADING, true), (DEGRADING, false)]
+    {
+        let servers = Replicated::start(Server::valkey9, 2).expect("servers");
+        let (primary, proxy) = (servers.primary(), Proxy::start(servers.primary().addr()));
+        let proxy = proxy.expect("a proxy");
+        if !has_evalsha {
+            send(primary, "ACL SETUSER default -evalsha");
+        }
+        let client = connect(driver, Endpoint::Url(proxy.url()), confirm);
+        let check = |situation: &str| {
+            for key in [situation, &format!("{situation}, after a flush")] {
+                call(&*client, key);
+                assert_order(slice::from_ref(&proxy), &format!("{confirm:?}: {key}"));
+                send(primary, "SCRIPT FLUSH");
+            }
+        };
+        check("healthy");
+        servers.link(1).stall();
+        check("late");
+        servers.link(1).cut();
+        wait_until("the primary has lost a replica", || {
+            let info = redis::cmd("INFO").arg("replication").query::<String>(&mut primary.cli());
+            info.expect("INFO").contains("connected_slaves:1")
+        });
+        check("dead");
+        if confirm == DEGRADING {
+            pass_grace_period(primary);
+            // The census must also decide where its digest is of no use.
+            _ = take(&*client, &LockOptions::new("k").ttl(600_000).wait(60_000)).release();
+            check("degraded");
+        }
+    }
+}
+
+fn cluster_gets_nothing_long_behind_a_wait(driver: &dyn Driver) {
+    let cluster = Cluster::proxied(Server::valkey9).expect("a cluster");
+    let client = connect(driver, Endpoint::Cluster(cluster.urls()), Confirm::degrading(1));
+    call(&*client, &key_at(&cluster, 0));
+    assert_order(cluster.proxies(), "healthy");
+    let key = key_at(&cluster, 1);
+    cluster.nodes()[4].pause();
+    call(&*client, &key);
+    assert_order(cluster.proxies(), "late");
+}
+
+fn sentinels_primary_gets_nothing_long_behind_a_wait(driver: &dyn Driver) {
+    let mut sentinels = Sentinels::in_production(Server::valkey9, 2).expect("sentinels");
+    let proxy = Proxy::start(sentinels.servers()[0].addr()).expect("a proxy");
+    let at = Endpoint::Sentinel(sentinels.name().to_owned(), sentinels.urls());
+    let confirm = Some(Confirm::connected_of(2).timeout(Duration::from_millis(80)));
+    let mut ports: HashMap<_, _> =
+        sentinels.servers().iter().map(|it| (it.port(), it.port())).collect();
+    ports.insert(sentinels.servers()[0].port(), proxy.port());
+    let config =
+        Config { confirm, confirms_writes: true, ports: Some(ports), ..Config::patient(at) };
+    let client = driver.connect(&config).expect("a client");
+    call(&*client, "healthy");
+    assert_order(slice::from_ref(&proxy), "healthy");
+    sentinels.servers()[2].pause();
+    call(&*client, "late");
+    assert_order(slice::from_ref(&proxy), "late");
+    sentinels.servers_mut()[2].kill();
+    call(&*client, "dead");
+    assert_order(slice::from_ref(&proxy), "dead");
+}
+
+/// A lock without a wait has a separate `WAIT`, whose pipeline carries the script once a second.
+fn history_is_updated_without_a_further_round_trip(driver: &dyn Driver) {
+    let servers = Replicated::start(Server::valkey9, 2).expect("servers");
+    let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
+    let confirm = Some(DEGRADING.timeout(HANG_TIMEOUT));
+    let config = Config { confirm, ..Config::patient(Endpoint::Url(proxy.url())) };
+    let client = driver.connect(&config).expect("a client");
+    // A busy machine can delay a replica beyond the first `WAIT`.
+    wait_until("an update of the history in two round trips", || {
+        send(servers.primary(), "DEL tairlock:replicas");
+        proxy.clear();
+        let guard = take(&*client, &LockOptions::new("k").ttl(600_000));
+        let commands = proxy.commands();
+        _ = guard.release().expect("a release");
+        let own = commands.iter().find(|it| it.is("SET k")).expect("a grant").connection;
+        let mut trips: Vec<_> =
+            commands.iter().filter(|it| it.connection == own).map(|it| it.round_trip).collect();
+        trips.dedup();
+        let exists =
+            redis::cmd("EXISTS").arg("tairlock:replicas").query(&mut servers.primary().cli());
+        exists == Ok(true) && trips.len() == 2
+    });
+}
