@@ -186,7 +186,8 @@ impl SentinelViews {
         let Some(primary) = self.primary.clone().or_else(|| self.winner()).filter(|_| heard > 0)
         else {
             let failed = |error| PrimaryLookup::Ready(Err(error));
-            return self.failure().map_or(PrimaryLookup::Wait(Timestamp::NEVER), failed);
+            let failure = self.failure().filter(|_| !self.awaits_second_attempt());
+            return failure.map_or(PrimaryLookup::Wait(Timestamp::NEVER), failed);
         };
         // The fastest sentinel may be the one that is cut off with the old primary.
         let is_unheard = |sentinel: &Sentinel| matches!(sentinel.status, Status::Unheard);
@@ -197,6 +198,14 @@ impl SentinelViews {
             return PrimaryLookup::Wait(patient_until);
         }
         PrimaryLookup::Ready(Ok(self.primary.insert(primary).address.clone()))
+    }
+
+    /// Returns whether a new client has only timed out at a sentinel, whose thread tries again.
+    /// Otherwise the second attempt of a start would fail at once, with the error of the first.
+    fn awaits_second_attempt(&self) -> bool {
+        let has_timed_out =
+            |it: &Sentinel| matches!(&it.status, Status::Failed(error) if error.is_connect_timeout);
+        self.primary.is_none() && self.sentinels.iter().any(has_timed_out)
     }
 
     /// Returns whether a primary has been chosen.
@@ -250,7 +259,8 @@ impl SentinelViews {
     }
 
     /// Returns why no sentinel names a primary; `None` if one of them still may.
-    fn failure(&self) -> Option<BackendError> {
+    #[must_use]
+    pub fn failure(&self) -> Option<BackendError> {
         let text = format!("no sentinel knows a primary called {:?}", self.name);
         let unknown = BackendError::new(BackendErrorKind::Config, text);
         self.sentinels.iter().try_fold(unknown, |last, sentinel| match &sentinel.status {

@@ -4,7 +4,11 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use tairlock_core::{
     client::config::{ClientConfig, ClientOptions},
-    driver::{Io, backend::Backend, memory::MemoryBackend},
+    driver::{
+        Io,
+        backend::{Backend, start},
+        memory::MemoryBackend,
+    },
     memory::SharedStore,
     options::{CommandSet, WaitMode},
 };
@@ -258,7 +262,7 @@ impl ClientBuilder {
             let client = self.client()?;
             let failed = |error| Error::Backend { key: None, operation: Operation::Connect, error };
             let inner = client.inner();
-            block_on(&inner.state.clock, inner.backend.ensure_connected()).map_err(failed)?;
+            block_on(&inner.state.clock, start(&*inner.backend)).map_err(failed)?;
             Ok(client)
         })
     }

@@ -69,7 +69,7 @@ impl SentinelLink {
         if error.is_timeout() {
             let address = address(sentinel.get_connection_info());
             let text = format!("{address}: the sentinel did not reply within {:?}", self.timeout);
-            return BackendError::new(BackendErrorKind::Unreachable, text);
+            return BackendError::new(BackendErrorKind::Unreachable, text).into_connect_timeout();
         }
         self.login.explain(handshake_error(error, sentinel))
     }

@@ -138,7 +138,8 @@ impl SentinelWatch {
         let views = lock_ignoring_poison(&self.0.views);
         // If another sentinel has named the primary, a slow name has delayed nobody.
         let hosts = if views.has_primary() { &[][..] } else { &self.0.hosts };
-        views.tie().or_else(|| hosts.iter().find_map(|host| host.slow_look_up(timeout)))
+        let slow_name = || hosts.iter().find_map(|host| host.slow_look_up(timeout));
+        views.tie().or_else(slow_name).or_else(|| views.failure().filter(|_| !views.has_primary()))
     }
 
     /// Returns the address for a new connection. The caller sets a deadline.
