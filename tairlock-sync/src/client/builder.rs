@@ -254,9 +254,14 @@ impl ClientBuilder {
 
     /// Connects, and finds out what the server can do.
     ///
+    /// If the first attempt times out, the client tries once more, so that one lost packet does not
+    /// fail the start. A silent server therefore takes two [connect timeouts](Self::connect_timeout),
+    /// which is 2 s by default. A cluster of silent nodes can take four.
+    ///
     /// # Errors
-    /// [`Error::Config`] if the options make no sense; [`Error::Backend`] if the server cannot be reached within the
-    /// connect timeout, or refuses user or password.
+    /// - [`Error::Config`]: the options make no sense.
+    /// - [`Error::Backend`]: the server stays silent, refuses the connection, or rejects the user
+    ///   name or the password. The last two fail at once.
     pub fn build(self) -> Result<Client, Error> {
         gate(|| {
             let client = self.client()?;
