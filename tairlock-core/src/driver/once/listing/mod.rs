@@ -22,8 +22,9 @@ use crate::{
     telemetry::{once::log_unreadable_records, periodic::count_listing},
 };
 
-/// The number of records that are read at the same time.
-const CONCURRENT: usize = 32;
+/// The number of records that are read at the same time. A listing of all records reads each result
+/// whole, and the server answers nobody while it executes a pipeline of those reads.
+const CONCURRENT: usize = 16;
 
 /// The records that a scan looks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
