@@ -15,7 +15,7 @@ use tairlock_core::{
         backend::{Backend, ConnectionRole},
         redis::{
             cluster::{Channels, Cluster},
-            connect_error, on_push, pipeline, reply, resp3,
+            connect_error, on_push, pipeline, reply, resp3, without_sigchld,
         },
     },
     op::PubSubChannel,
@@ -91,7 +91,7 @@ impl ClusterChannels {
         let client = resp3(&client).map_err(failed)?;
         drop((open, endpoint));
         let connect = || {
-            let connection = client.get_connection_with_timeout(timeout)?;
+            let connection = without_sigchld(|| client.get_connection_with_timeout(timeout))?;
             connection.set_write_timeout(Some(timeout))?;
             connection.set_read_timeout(Some(POLL_INTERVAL.min(timeout)))?;
             RedisResult::Ok(connection)
@@ -105,7 +105,7 @@ impl ClusterChannels {
                 last_request = Some(request);
             }
             drop(open);
-            let message = connection.recv_response();
+            let message = without_sigchld(|| connection.recv_response());
             let Some(open) = listener.upgrade() else { break };
             match message {
                 Ok(Value::Push { kind, data }) => {

@@ -7,7 +7,7 @@ use std::{
 
 use redis::{Client, ConnectionAddr, ErrorKind, RedisResult};
 
-use super::socket::Socket;
+use super::socket::{Socket, shielded};
 
 /// Connects to the server of `client`, at `ip` if that is given, within `timeout` and the time to resolve its name.
 pub(super) fn dial(client: &Client, ip: Option<IpAddr>, timeout: Duration) -> RedisResult<Socket> {
@@ -15,7 +15,7 @@ pub(super) fn dial(client: &Client, ip: Option<IpAddr>, timeout: Duration) -> Re
     if let (ConnectionAddr::TcpTls { host, port, .. }, Some(ip)) = (info.addr(), ip) {
         check_name(host, *port, ip)?;
     }
-    Ok(Socket::new(client.get_connection_with_timeout(timeout)?))
+    Ok(Socket::new(shielded(|| client.get_connection_with_timeout(timeout))?))
 }
 
 /// Checks that a connection to `name` leads to `ip`. Another node would answer in place of the one that was announced.

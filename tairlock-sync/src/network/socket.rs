@@ -15,12 +15,12 @@ use tairlock_core::{
     dialect::{Batch, Command, Reply},
     driver::{
         BoxFuture,
-        redis::{Wire, command_error, reply},
+        redis::{Wire, command_error, reply, without_sigchld},
     },
     sync::lock_ignoring_poison,
 };
 
-use crate::{BackendError, BackendErrorKind};
+use crate::{BackendError, BackendErrorKind, io::is_background};
 
 /// The minimum timeout of a socket: zero means none.
 const MIN_SOCKET_TIMEOUT: Duration = Duration::from_millis(1);
@@ -86,6 +86,14 @@ impl Wire for Socket {
     }
 }
 
+/// Runs `read`, which no child process interrupts on a thread of the client's own.
+///
+/// A caller's thread keeps its signal mask. After one interruption there, the pool moves its reads
+/// to the client's threads.
+pub(super) fn shielded<T>(read: impl FnOnce() -> T) -> T {
+    if is_background() { without_sigchld(read) } else { read() }
+}
+
 /// Returns whether `error` is `EINTR`. The read cannot be repeated, because redis-rs would skip the reply as a late one.
 fn is_interruption(error: &RedisError) -> bool {
     let Some(source) = error.source() else { return false };
@@ -106,7 +114,7 @@ impl Session {
     fn read(&mut self, expected: usize, deadline: Instant) -> RedisResult<Vec<Reply>> {
         let mut replies = Vec::with_capacity(expected);
         while replies.len() < expected {
-            match self.connection.recv_response()? {
+            match shielded(|| self.connection.recv_response())? {
                 Value::Push { .. } => {}
                 value => replies.push(reply(value)),
             }

@@ -12,9 +12,12 @@ use std::{
 use event_listener::Event;
 use redis::{Client, Connection, ConnectionLike, PubSub, RedisResult, Value};
 
-use super::convert::{
-    address, connect_error, handshake_error, on_invalidated, on_message, pipeline, reply, resp2,
-    server_error, without_database,
+use super::{
+    convert::{
+        address, connect_error, handshake_error, on_invalidated, on_message, pipeline, reply,
+        resp2, server_error, without_database,
+    },
+    signal_mask::without_sigchld,
 };
 use crate::{
     BackendError, BackendErrorKind, dialect,
@@ -115,13 +118,14 @@ fn connect(
     timeout: Duration,
     channel: Option<&PubSubChannel>,
 ) -> RedisResult<(Connection, Subscribed)> {
-    let mut connection = client.get_connection_with_timeout(timeout)?;
+    let mut connection = without_sigchld(|| client.get_connection_with_timeout(timeout))?;
     connection.set_read_timeout(Some(timeout))?;
     connection.set_write_timeout(Some(timeout))?;
     // `PubSub::subscribe` reads an error reply as a confirmation, so the command is sent without it.
     let batch = dialect::subscribe_invalidations(channel);
     let commands = pipeline(&batch).get_packed_pipeline();
-    let mut replies = connection.req_packed_commands(&commands, 0, batch.len())?.into_iter();
+    let replies = without_sigchld(|| connection.req_packed_commands(&commands, 0, batch.len()))?;
+    let mut replies = replies.into_iter();
     match (replies.next(), replies.next()) {
         (Some(Value::ServerError(error)), _) | (_, Some(Value::ServerError(error))) => {
             Err(error.into())
@@ -144,7 +148,7 @@ fn connect(
 fn is_alive(messages: &mut PubSub<'_>, timeout: Duration, poll_interval: Duration) -> bool {
     let replied = messages
         .set_read_timeout(Some(timeout))
-        .and_then(|()| messages.ping::<Value>())
+        .and_then(|()| without_sigchld(|| messages.ping::<Value>()))
         .and_then(|_| messages.set_read_timeout(Some(poll_interval)));
     replied.is_ok()
 }
@@ -165,7 +169,7 @@ impl Shared {
         }
         self.set_opened(Ok(subscribed));
         while !self.is_dropped.load(Ordering::Relaxed) && !generation.is_outdated() {
-            match messages.get_message() {
+            match without_sigchld(|| messages.get_message()) {
                 Ok(message) => {
                     last_message = time::now();
                     let from = message.get_channel_name().as_bytes();

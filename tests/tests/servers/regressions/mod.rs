@@ -1,6 +1,9 @@
 //! Faults that a hunt has found on real servers: one file each, named by its symptom.
 
 mod acquire_fails_with_listener_error;
+// The feature brings tokio's signal handlers.
+#[cfg(all(feature = "http", target_os = "linux"))]
+mod call_interrupted_by_child_process;
 mod call_waits_for_each_release;
 mod candidates_quit_after_brief_error;
 mod confirmation_stopped_by_side_command;
