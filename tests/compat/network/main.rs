@@ -25,6 +25,8 @@ use libtest_mimic::{Arguments, Trial};
 
 /// The tests mostly wait.
 const THREADS: usize = 12;
+/// After a long outage, the waiting calls of one test need a core for some seconds.
+const THREADS_OF_THE_FULL_RUN: usize = 4;
 
 const BOTH_DRIVERS: &[&str] = &["tokio", "blocking"];
 /// smol has sockets of its own.
@@ -81,6 +83,6 @@ fn main() -> ExitCode {
         add(&mut suite);
     }
     let mut arguments = Arguments::from_args();
-    arguments.test_threads.get_or_insert(THREADS);
+    arguments.test_threads.get_or_insert(if is_full { THREADS_OF_THE_FULL_RUN } else { THREADS });
     libtest_mimic::run(&arguments, suite.trials).exit_code()
 }

@@ -47,8 +47,8 @@ pub(crate) fn add(suite: &mut Suite) {
 
 /// Cuts the first primary off together with one client, until its successor has counted further.
 fn fail_over(stage: &Stage, deployment: &Deployment) -> Result<()> {
-    stage.hosts.partition(&[Host::CLIENT, Host::SERVER])?;
     let witness = stage.connect(Host::OTHER_CLIENT, deployment)?;
+    stage.hosts.partition(&[Host::CLIENT, Host::SERVER])?;
     poll("the new primary serves", HANG_TIMEOUT, || {
         Ok(witness.call("overwrite", &format!("{{{COUNTER}}}:other"), 1)?.outcome()?.result.is_ok())
     })?;

@@ -85,7 +85,13 @@ impl Io for Host {
     }
 
     fn spawn_background(&self, task: BoxFuture<'static, ()>) {
-        drop(spawn(task));
+        match with(|it| it.task_delay.take()) {
+            Some(delay) => drop(spawn(async move {
+                sleep(delay).await;
+                task.await;
+            })),
+            None => drop(spawn(task)),
+        }
     }
 
     fn spawn_worker(&self, task: BoxFuture<'static, ()>) -> io::Result<()> {

@@ -73,6 +73,8 @@ pub struct Servers {
     /// Otherwise they are Valkey 9. On Redis 7.0, every command moves the offset that its connection waits for.
     pub is_redis_70: bool,
     pub is_traced: bool,
+    /// The time after which the next background task of a client begins, as on a starved machine.
+    pub task_delay: Option<Duration>,
     seed: u64,
 }
 

@@ -67,3 +67,18 @@ fn opening_that_times_out_costs_no_open_connection() {
         read(1_000).await;
     });
 }
+
+/// The late acquire would take the lock for a whole TTL, without a holder.
+#[test]
+fn request_is_not_sent_after_its_caller_has_timed_out() {
+    simulate(0, async {
+        Servers::start(0, 1, 0);
+        let client = Setup { is_pooled: true, ..Setup::PLAIN }.connect(0).await;
+        let lock = client.lock("job").wait(ms(5_000));
+        lock.acquire().await.unwrap().release().await.unwrap();
+        with(|it| it.task_delay = Some(ms(3_000)));
+        lock.acquire().await.unwrap().release().await.unwrap();
+        sleep(ms(5_000)).await;
+        assert!(client.inspect("job").await.unwrap().is_none());
+    });
+}
