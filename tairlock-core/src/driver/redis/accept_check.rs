@@ -6,7 +6,7 @@
 )]
 
 use std::{
-    net::{TcpStream, ToSocketAddrs as _},
+    net::{IpAddr, TcpStream, ToSocketAddrs as _},
     sync::{
         Arc, Once,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -15,7 +15,9 @@ use std::{
     time::Duration,
 };
 
-use super::{addresses::address_of, endpoint::Located};
+use redis::Client;
+
+use super::addresses::address_of;
 
 /// Either side of a mismatch may wait for the rest of what it takes for the other's first message.
 const TLS_MISMATCH: &str = "the server has accepted the connection, so check that it is running, and the \
@@ -33,10 +35,10 @@ impl AcceptCheck {
         Self { begun: Once::new(), was_accepted: Arc::default() }
     }
 
-    /// Connects to the server on a thread, unless that has been tried before.
-    pub(super) fn begin(&self, located: &Located, timeout: Duration) {
-        let Ok((client, ip)) = located.direct() else { return };
-        let Some(address) = address_of(&client) else { return };
+    /// Connects to the server of `client` on a thread, unless that has been tried before. `ip` is
+    /// as [`Dial::ip`](super::Dial::ip).
+    pub(super) fn begin(&self, client: &Client, ip: Option<IpAddr>, timeout: Duration) {
+        let Some(address) = address_of(client) else { return };
         let was_accepted = Arc::clone(&self.was_accepted);
         let check = move || {
             let host = ip.map_or_else(|| address.host.to_string(), |ip| ip.to_string());
