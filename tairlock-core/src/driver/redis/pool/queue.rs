@@ -102,6 +102,10 @@ impl Ticket {
         lock(&self.0).sent_at
     }
 
+    pub(super) fn has_ended(&self) -> bool {
+        lock(&self.0).has_ended
+    }
+
     /// Gives the job's next reply its whole timeout.
     pub(super) fn restart_timeout(&self, now: Timestamp) {
         lock(&self.0).sent_at = Some(now);
