@@ -24,6 +24,19 @@ use tairlock_tower::{Rejection, RejectionHandler, RequestOutcome};
 /// A handler with `on_cancel = finish` cannot return `HttpResponse` or `actix_web::Error`, because
 /// they are not `Send`. Put the attribute on an inner function instead, as in
 /// [the crate's first example](crate).
+///
+/// The response is JSON whose `kind` names the cause. These are the usual ones:
+///
+/// | `kind` | Status | Cause |
+/// |---|---|---|
+/// | `busy`, `timed-out` | 423 | Another caller holds the lock. |
+/// | `unavailable`, `closed` | 503 | The lock server is down, or this process is shutting down. |
+/// | `not-replicated` | 503 | Too few replicas have confirmed the lock. |
+/// | `lost` | 503 | The lock was lost during the work, so part of the work may be done. |
+/// | `maybe-committed` | 503 | A write or a job may have taken effect. |
+/// | `misconfigured` | 500 | A password, a permission or an option is wrong. |
+///
+/// A retry may repeat work after `lost` and `maybe-committed`, so these two have no `Retry-After`.
 #[derive(Clone, Debug)]
 pub struct LockRejection(tairlock_tower::LockRejection);
 
