@@ -22,6 +22,7 @@ for_either_driver!(
     cluster_gets_nothing_long_behind_a_wait,
     sentinels_primary_gets_nothing_long_behind_a_wait,
     history_is_updated_without_a_further_round_trip,
+    census_by_its_script_keeps_the_acknowledgement,
 );
 
 /// The bytes that every TCP connection carries in one packet.
@@ -93,10 +94,7 @@ fn endpoint_gets_nothing_long_behind_a_wait(driver: &dyn Driver) {
         servers.link(1).stall();
         check("late");
         servers.link(1).cut();
-        wait_until("the primary has lost a replica", || {
-            let info = redis::cmd("INFO").arg("replication").query::<String>(&mut primary.cli());
-            info.expect("INFO").contains("connected_slaves:1")
-        });
+        await_one_replica(primary);
         check("dead");
         if confirm == DEGRADING {
             pass_grace_period(primary);
@@ -160,5 +158,37 @@ fn history_is_updated_without_a_further_round_trip(driver: &dyn Driver) {
         let exists =
             redis::cmd("EXISTS").arg("tairlock:replicas").query(&mut servers.primary().cli());
         exists == Ok(true) && trips.len() == 2
+    });
+}
+
+/// On Redis 7.0, the `WAIT 0` before that script no longer counts a replica that has just
+/// acknowledged. A user without `EVALSHA` then sent hundreds of waits for one lock.
+fn census_by_its_script_keeps_the_acknowledgement(driver: &dyn Driver) {
+    let servers = Replicated::start(Server::redis7, 2).expect("servers");
+    let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
+    send(servers.primary(), "ACL SETUSER default -evalsha");
+    servers.link(1).cut();
+    await_one_replica(servers.primary());
+    let client = connect(driver, Endpoint::Url(proxy.url()), DEGRADING);
+    let lock = |key: u32| LockOptions::new(key.to_string()).ttl(600_000);
+    client.acquire(&lock(0)).map(drop).expect_err("the grace period has just begun");
+    pass_grace_period(servers.primary());
+    let patient = DEGRADING.timeout(HANG_TIMEOUT);
+    let guards: Vec<_> = (1..=10)
+        .map(|key| {
+            proxy.clear();
+            (take(&*client, &lock(key).confirm(patient)), proxy.count("WAIT"))
+        })
+        .collect();
+    // The median, because a busy machine can delay the replica beyond a `WAIT`.
+    let mut waits: Vec<_> = guards.iter().map(|(_, waits)| *waits).collect();
+    waits.sort_unstable();
+    assert_eq!(waits[5], 2, "{waits:?}");
+}
+
+fn await_one_replica(primary: &Server) {
+    wait_until("the primary has lost a replica", || {
+        let info = redis::cmd("INFO").arg("replication").query::<String>(&mut primary.cli());
+        info.expect("INFO").contains("connected_slaves:1")
     });
 }

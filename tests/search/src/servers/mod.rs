@@ -48,6 +48,8 @@ pub struct Socket {
     pub node: usize,
     /// Whether a firewall has forgotten it, so that nothing passes, and nobody is told.
     pub is_silent: bool,
+    /// The time until which a proxy keeps its requests from the server.
+    pub held_until: Duration,
     is_open: bool,
     /// The offset that its `WAIT` waits for.
     awaited: u64,

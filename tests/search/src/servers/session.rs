@@ -69,6 +69,10 @@ async fn serve(socket: usize, mut requests: mpsc::UnboundedReceiver<Request>) {
     while let Some(Request { turn, commands, reply_to }) = requests.recv().await {
         sleep_until(turn).await;
         sleep_until(with(|it| it.node_of(socket).stalled_until)).await;
+        let held_until = with(|it| it.sockets[socket].held_until);
+        if held_until > now() {
+            sleep_until(held_until).await;
+        }
         let mut replies = Vec::new();
         for words in commands.iter().take_while(|_| is_open()) {
             let reply = execute(socket, words).await;

@@ -7,6 +7,7 @@ mod laws;
 mod limiter;
 mod mild;
 mod pool;
+mod quorum;
 mod rates;
 #[path = "../../../compat/troubles/table.rs"]
 mod table;
