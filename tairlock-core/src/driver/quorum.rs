@@ -146,11 +146,8 @@ impl QuorumConnection {
         op: &Op,
         timeout: Duration,
     ) -> Result<SharedConnection, BackendError> {
-        // On another connection, a release might overtake the grant that it takes back. But a broken
-        // connection may never reply again, and its socket options have ended that grant.
-        if matches!(op, Op::Release { .. } | Op::Retain(_))
-            && let Some(connection) = self.last_used(member).filter(|it| !it.is_broken())
-        {
+        // On another connection, a release might overtake the grant that it takes back.
+        if let Some(connection) = self.last_used(member).filter(|_| is_release(op)) {
             return Ok(connection);
         }
         let connection =
@@ -208,13 +205,21 @@ impl Transport<usize> for QuorumConnection {
                 connection?.execute(&op, Call { ask: false, is_concurrent: true }, remaining).await
             };
             response.await.map_err(|error| {
-                if error.kind() == BackendErrorKind::Unreachable {
+                // A broken connection may never reply again, so a release leaves it after one try.
+                // Without that try: a proxy has taken the grant, the release is acknowledged on a
+                // new connection, and the proxy then delivers the grant.
+                let is_broken = || self.last_used(member).is_some_and(|it| it.is_broken());
+                if error.kind() == BackendErrorKind::Unreachable || is_release(&op) && is_broken() {
                     lock(&self.last_used)[member] = None;
                 }
                 error.at_address(&self.members.all[member].address)
             })
         })
     }
+}
+
+const fn is_release(op: &Op) -> bool {
+    matches!(op, Op::Release { .. } | Op::Retain(_))
 }
 
 impl fmt::Debug for QuorumConnection {
