@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::{
     dialect::{self, Batch, Reply},
-    proto::{Census, Witness},
+    proto::{Address, Census, Witness},
 };
 
 /// A wait for replicas, with the questions that say how many must acknowledge. They share one
@@ -32,14 +32,28 @@ pub(super) enum Order {
 }
 
 /// The replies to a [`WaitPipeline`].
-pub(super) struct WaitReplies<'a> {
+pub(super) struct WaitReplies {
     pub(super) acked: u32,
-    /// The reply to `ROLE`, which only a witness needs.
-    pub(super) role: Option<&'a Reply>,
-    /// `None` if no census was asked for, or the server needs the census' script.
+    /// The replicas that `ROLE` lists; `None` if it hides them, or if no witness needs them.
+    pub(super) connected: Option<Vec<Address>>,
     pub(super) census: Option<Census>,
+    /// Whether the server has refused the census by its digest, and needs the script.
+    pub(super) needs_script: bool,
     /// As [`dialect::parse_expected_replicas`].
     pub(super) expected: Option<u32>,
+}
+
+impl WaitReplies {
+    /// Takes over the acknowledgements of the pipeline whose census this one has repeated with its
+    /// script, provided that the same replicas are connected.
+    ///
+    /// Up to Redis 7.0, `WAIT 0` also awaits the request for acknowledgements that the `WAIT`
+    /// before it has sent, and so counts no replica.
+    pub(super) fn keep_acks_of(&mut self, earlier: &Self) {
+        if earlier.connected.is_some() && earlier.connected == self.connected {
+            self.acked = self.acked.max(earlier.acked);
+        }
+    }
 }
 
 impl WaitPipeline {
@@ -66,18 +80,21 @@ impl WaitPipeline {
     }
 
     /// Returns `None` if the server has rejected the `WAIT`.
-    pub(super) fn parse(self, replies: &[Reply]) -> Option<WaitReplies<'_>> {
+    pub(super) fn parse(self, replies: &[Reply]) -> Option<WaitReplies> {
         let (wait, others) = match self.order {
             Order::WaitLast { .. } => replies.split_last()?,
             Order::WaitFirst { .. } => replies.split_first()?,
         };
         let acked = dialect::parse_acks(std::slice::from_ref(wait))?;
+        let connected = others.first().and_then(dialect::parse_connected);
         let behind_role = others.get(1..).unwrap_or_default();
-        let has_census = matches!(self.order, Order::WaitFirst { takes_census: true })
-            && !(self.may_block() && dialect::needs_census_script(behind_role));
-        let census = has_census.then(|| dialect::parse_census(self.witness, behind_role));
+        let is_asked = matches!(self.order, Order::WaitFirst { takes_census: true });
+        let needs_script =
+            is_asked && self.may_block() && dialect::needs_census_script(behind_role);
+        let census =
+            (is_asked && !needs_script).then(|| dialect::parse_census(self.witness, behind_role));
         let expected = dialect::parse_expected_replicas(behind_role);
-        Some(WaitReplies { acked, role: others.first(), census, expected })
+        Some(WaitReplies { acked, connected, census, needs_script, expected })
     }
 
     const fn may_block(self) -> bool {
