@@ -57,7 +57,7 @@ impl SentinelHost {
 }
 
 fn connect(sentinel: &Client, timeout: Duration) -> RedisResult<Connection> {
-    let sentinel = with_socket_options(&resp2(sentinel)?, timeout)?;
+    let sentinel = with_socket_options(&resp2(sentinel)?, None)?;
     let connection = sentinel.get_connection_with_timeout(timeout)?;
     connection.set_read_timeout(Some(timeout))?;
     connection.set_write_timeout(Some(timeout))?;
