@@ -203,9 +203,14 @@ impl SentinelViews {
     /// Returns whether a new client has only timed out at a sentinel, whose thread tries again.
     /// Otherwise the second attempt of a start would fail at once, with the error of the first.
     fn awaits_second_attempt(&self) -> bool {
-        let has_timed_out =
-            |it: &Sentinel| matches!(&it.status, Status::Failed(error) if error.is_connect_timeout);
-        self.primary.is_none() && self.sentinels.iter().any(has_timed_out)
+        let mut errors = self.sentinels.iter().filter_map(|it| match &it.status {
+            Status::Failed(error) => Some(error),
+            _ => None,
+        });
+        // A rejected login would be the same at the sentinel that is silent.
+        self.primary.is_none()
+            && errors.clone().all(BackendError::is_transient)
+            && errors.any(|it| it.is_connect_timeout)
     }
 
     /// Returns whether a primary has been chosen.
@@ -307,6 +312,20 @@ mod tests {
         (0..3).for_each(|index| assert_eq!(says(&mut views, index, 1, epoch), None));
         assert_eq!(views.lookup(START), found(1));
         views
+    }
+
+    #[test]
+    fn new_client_awaits_a_silent_sentinel_unless_another_rejects_its_login() {
+        let silent =
+            BackendError::new(BackendErrorKind::Unreachable, "late").into_connect_timeout();
+        for (kind, waits) in
+            [(BackendErrorKind::Unreachable, true), (BackendErrorKind::Auth, false)]
+        {
+            let mut views = SentinelViews::new("main".into(), 2, TIMEOUT);
+            views.on_report(0, Err(silent.clone()), START);
+            views.on_report(1, Err(BackendError::new(kind, "no")), START);
+            assert_eq!(matches!(views.lookup(START), PrimaryLookup::Wait(_)), waits, "{kind:?}");
+        }
     }
 
     #[test]
