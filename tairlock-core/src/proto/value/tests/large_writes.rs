@@ -101,3 +101,32 @@ fn other_writer_ends_the_pause_with_a_conflict() {
         assert!(matches!(outcome, ValueOutcome::Conflict(_)), "{first}, {period}: {outcome:?}");
     }
 }
+
+#[test]
+fn waiting_update_of_the_same_client_ends_the_pause() {
+    for (is_awaited, pause) in [(false, at(500)..at(1_000)), (true, at(0)..at(1))] {
+        let mut server = client::server();
+        let mut client = client::Client::new(&mut server);
+        let mut large = client.update(&request());
+        client.append(&mut large, &"x".repeat(300_000), at(0));
+        let mut commit = client.commit.take().expect("a commit");
+        let Step::Send { id, op: write, .. } = commit.poll(at(0)) else { panic!("sends") };
+        let mut small = client.update(&request());
+        if is_awaited {
+            client.append(&mut small, "y", at(0));
+        }
+        let mut now = at(0);
+        commit.handle(Event::Reply(id, Err(unknown())), now);
+        loop {
+            match commit.poll(now) {
+                Step::Send { op, .. } if op == write => break,
+                Step::Send { id, op, .. } => {
+                    commit.handle(Event::Reply(id, server.answer(&op, now)), now);
+                }
+                Step::Wait(until) => now = until,
+                Step::Done(progress) => panic!("{progress:?}"),
+            }
+        }
+        assert!(pause.contains(&now), "{is_awaited}: {now:?}");
+    }
+}
