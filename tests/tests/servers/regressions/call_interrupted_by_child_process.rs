@@ -124,7 +124,10 @@ fn listener_keeps_its_connection_under_signals() {
         assert!(!listeners.is_empty());
         for id in listeners.into_iter().cycle().take(100) {
             kill_process(id, Signal::CHILD).expect("the listener's thread has not ended");
-            // No event shows that the thread reads again.
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "no event shows that the thread reads again"
+            )]
             thread::sleep(INTERVAL);
         }
     });

@@ -110,7 +110,9 @@ fn waiting_update_of_the_same_client_ends_the_pause() {
         let mut large = client.update(&request());
         client.append(&mut large, &"x".repeat(300_000), at(0));
         let mut commit = client.commit.take().expect("a commit");
-        let Step::Send { id, op: write, .. } = commit.poll(at(0)) else { panic!("sends") };
+        let Step::Send { id, op: Op::Value(write), .. } = commit.poll(at(0)) else {
+            panic!("sends")
+        };
         let mut small = client.update(&request());
         if is_awaited {
             client.append(&mut small, "y", at(0));
@@ -119,7 +121,7 @@ fn waiting_update_of_the_same_client_ends_the_pause() {
         commit.handle(Event::Reply(id, Err(unknown())), now);
         loop {
             match commit.poll(now) {
-                Step::Send { op, .. } if op == write => break,
+                Step::Send { op: Op::Value(op), .. } if op == write => break,
                 Step::Send { id, op, .. } => {
                     commit.handle(Event::Reply(id, server.answer(&op, now)), now);
                 }

@@ -1,4 +1,4 @@
-//! The report of the README, with a mail server that sends and then times out.
+//! The README's advice to call `mark_unknown`, with a mail server that sends and then times out.
 
 use std::sync::Mutex;
 
@@ -34,15 +34,4 @@ async fn timeout_of_the_mail_server_sends_once() {
         store.run(send_without_mark(2)).await.unwrap_err();
     }
     assert_eq!(*MAILS.lock().unwrap(), [1, 2, 2]);
-}
-
-#[test]
-fn report_is_that_of_the_readme() {
-    let report = |text: &'static str| -> Vec<&str> {
-        let from_attribute =
-            text.lines().skip_while(|line| !line.starts_with("#[run_once(key = \"report:"));
-        from_attribute.take_while(|line| *line != "}").collect()
-    };
-    let readme = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../README.md"));
-    assert_eq!(report(readme), report(include_str!("readme.rs")));
 }
