@@ -75,9 +75,9 @@ fn request_is_not_sent_after_its_caller_has_timed_out() {
         Servers::start(0, 1, 0);
         let client = Setup { is_pooled: true, ..Setup::PLAIN }.connect(0).await;
         let lock = client.lock("job").wait(ms(5_000));
-        lock.acquire().await.unwrap().release().await.unwrap();
+        _ = lock.acquire().await.unwrap().release().await.unwrap();
         with(|it| it.task_delay = Some(ms(3_000)));
-        lock.acquire().await.unwrap().release().await.unwrap();
+        _ = lock.acquire().await.unwrap().release().await.unwrap();
         sleep(ms(5_000)).await;
         assert!(client.inspect("job").await.unwrap().is_none());
     });
