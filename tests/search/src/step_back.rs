@@ -9,11 +9,11 @@ use crate::{
 /// The fixed seeds that chance has made worse than with 0.1.8. On 40 other random streams, the
 /// scenario of each serves as many calls as with 0.1.8. The next baseline empties the list.
 ///
-/// - 92: a burst of arrivals overloads a small quorum, with either version. Its connections then
-///   break and reopen in another order.
+/// - 370 and 439: a quorum of small servers is overloaded by a burst. With either version, the order
+///   of its timeouts decides whether it serves more than a tenth of the calls afterwards.
 /// - 419: a replica acknowledges the history's update 1 ms after the write. That reorders the
 ///   callers that wait through a failover, and one of them reaches the end of its wait.
-const WORSE_BY_CHANCE: [u64; 2] = [92, 419];
+const WORSE_BY_CHANCE: [u64; 3] = [370, 419, 439];
 
 /// A difference between the findings of two revisions for one seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
