@@ -10,7 +10,7 @@ use crate::{
     tair,
 };
 
-const RELEASE: &str = "28770b92";
+const RELEASE: &str = "0addb238";
 const TURNS: usize = 25;
 
 /// The program of one revision, at one server.
