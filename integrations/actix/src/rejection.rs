@@ -22,12 +22,12 @@ use tairlock_tower::{Rejection, RejectionHandler, RequestOutcome};
 /// ```
 ///
 /// A handler with `on_cancel = finish` cannot return `HttpResponse` or `actix_web::Error`, because
-/// they are not `Send`. Put the attribute on an inner function instead, as in
-/// [the crate's first example](crate).
+/// they are not `Send`. [The crate's page](crate) shows an inner function for such a handler.
 ///
-/// The response is JSON whose `kind` names the cause. These are the usual ones:
+/// The response is JSON with the fields `type`, `title` and `status`. The part of `type` after `#`
+/// is the kind of the problem. These are the usual kinds:
 ///
-/// | `kind` | Status | Cause |
+/// | Kind | Status | Cause |
 /// |---|---|---|
 /// | `busy`, `timed-out` | 423 | Another caller holds the lock. |
 /// | `unavailable`, `closed` | 503 | The lock server is down, or this process is shutting down. |

@@ -22,9 +22,10 @@ use tairlock_tower::{Rejection, RejectionHandler};
 /// }
 /// ```
 ///
-/// The response is JSON whose `kind` names the cause. These are the usual ones:
+/// The response is JSON with the fields `type`, `title` and `status`. The part of `type` after `#`
+/// is the kind of the problem. These are the usual kinds:
 ///
-/// | `kind` | Status | Cause |
+/// | Kind | Status | Cause |
 /// |---|---|---|
 /// | `busy`, `timed-out` | 423 | Another caller holds the lock. |
 /// | `unavailable`, `closed` | 503 | The lock server is down, or this process is shutting down. |

@@ -43,6 +43,7 @@ pub enum ReleaseOn {
     /// When the response's body has ended or is dropped.
     ///
     /// A loss after the response's head does not end the body: the rest is produced without the lock.
+    /// The lock does not cover an upgraded connection, such as a WebSocket.
     ResponseBody,
 }
 
@@ -88,6 +89,10 @@ pub enum OnCancel {
 /// hold the lock without end, the lock's [`max_hold`](Lock::max_hold) is 5 min unless the options set another.
 /// The lease is then lost, and the work is dropped.
 ///
+/// The layer sees no route parameters, and inside a nested router of axum it sees the path without
+/// that router's prefix. To lock by a route parameter, use the extractor `Locked` of
+/// `tairlock-axum` in a middleware, as that crate's page shows.
+///
 /// Needs a tokio runtime. The [crate's](crate) page has an example.
 #[derive(Clone)]
 #[must_use]
@@ -110,6 +115,9 @@ type LockFn = dyn Fn(&Parts, Option<Permits>) -> Result<Option<Lock>, Rejection>
 
 impl LockLayer {
     /// Locks the key that `key` returns for a request; `None` passes the request on without a lock.
+    ///
+    /// If the key must be parsed, use [`for_key`](Self::for_key), which rejects a request that
+    /// names no lock.
     ///
     /// Build the key with a [`KeyBuilder`](tairlock::KeyBuilder), as the attributes do. A request's path is
     /// percent-encoded, and the route parameters of axum and actix are not.

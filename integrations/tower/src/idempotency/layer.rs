@@ -45,6 +45,10 @@ use crate::{
 /// request that is still running, a key needs no quotes, and the retry of a failed request is
 /// answered by its [outcome](crate::idempotency::RequestOutcome::from_response).
 ///
+/// The request's body must implement `From<Bytes>`. The bodies of hyper and tonic do not, nor does
+/// that of `RequestBodyLimitLayer` in the same `ServiceBuilder`. For hyper and tonic, put
+/// `.map_request(|request| request.map(axum::body::Body::new))` before the layer.
+///
 /// ```
 /// use std::{convert::Infallible, sync::atomic::{AtomicU32, Ordering}};
 ///
