@@ -20,18 +20,7 @@ impl<T> Once<T> {
     /// the server is back. It gives up a result that is too large for the server or the link. A result that the codec cannot encode is returned too, with a warning in the log; later callers find
     /// that outcome unknown.
     ///
-    /// ```
-    /// # fn main() -> Result<(), tairlock_sync::Error> {
-    /// let client = tairlock_sync::Client::in_memory();
-    /// let invoice = client.once::<u32>("invoice:7");
-    /// # fn issue_invoice() -> Result<u32, tairlock_sync::Error> { Ok(4711) }
-    /// let number = invoice.run(|attempt| {
-    ///     attempt.mark_unknown(); // From here on, an error may hide an invoice.
-    ///     issue_invoice()
-    /// });
-    /// assert_eq!(number?, 4711); // Later calls get this number too.
-    /// # Ok(()) }
-    /// ```
+    /// [`Once`] has an example.
     ///
     /// # Errors
     /// - The error of `body`.

@@ -31,18 +31,7 @@ impl<T> Once<T> {
     /// the server is back. It gives up a result that is too large for the server or the link. A result that the codec cannot encode is returned too, with a warning in the log; later callers find
     /// that outcome unknown.
     ///
-    /// ```
-    /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
-    /// let client = tairlock::Client::in_memory();
-    /// let invoice = client.once::<u32>("invoice:7");
-    /// # async fn issue_invoice() -> Result<u32, tairlock::Error> { Ok(4711) }
-    /// let number = invoice.run(|attempt| async move {
-    ///     attempt.mark_unknown(); // From here on, an error may hide an invoice.
-    ///     issue_invoice().await
-    /// });
-    /// assert_eq!(number.await?, 4711); // Later calls get this number too.
-    /// # Ok(()) }
-    /// ```
+    /// [`Once`] has an example.
     ///
     /// # Errors
     /// - The error of `body`.

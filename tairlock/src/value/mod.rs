@@ -38,9 +38,11 @@ use crate::{
 /// # Ok(()) }
 /// ```
 ///
-/// An update is a read and a write. It skips the read while it overlaps other updates of the value in its client, and within
-/// 2 ms of the client's last write by an update. Its first attempt may then see an outdated value, and is not written. **Under a
-/// lock, an update sees no value from before the grant**, whichever client of the process holds the lock.
+/// The value is not a plain Redis string, so `GET` cannot read it. By default, each write removes
+/// the value's expiry; [`expire`](Self::expire) sets or keeps one.
+///
+/// An attempt may see an outdated value, and is then not written. **Under a lock, an update sees no
+/// value from before the grant**, whichever client of the process holds the lock.
 ///
 /// A value has at most 64 MiB as encoded. A larger one that is already stored can be read, made smaller and removed.
 ///
@@ -66,7 +68,7 @@ impl<T> Versioned<T> {
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
     /// # let client = tairlock::Client::in_memory();
-    /// let motto = client.versioned::<()>("motto").text();
+    /// let motto = client.versioned::<String>("motto");
     /// assert_eq!(motto.read().await?, None);
     /// let version = motto.create(&"festina lente".to_owned()).await?;
     /// assert_eq!(motto.read().await?.unwrap().version, version);
@@ -104,8 +106,8 @@ impl<T> Versioned<T> {
     /// returns after the write that contains its change. A `change` that takes more than 1 ms no longer holds up the others,
     /// and is called again if one of them was faster.
     ///
-    /// `change` may therefore see a value that is never stored. Its error counts only once that value is confirmed, but a panic
-    /// cannot wait for that, so return an error where you would panic.
+    /// `change` may therefore see a value that is never stored. Its error is then discarded, and it
+    /// is called again. A panic cannot be discarded, so return an error where you would panic.
     ///
     /// An update of the same key inside of `change` fails with [`Error::WouldDeadlock`].
     ///
