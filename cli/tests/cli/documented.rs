@@ -30,8 +30,9 @@ fn shape(output: &str, host: &str) -> Vec<String> {
 
 #[test]
 fn guide_shows_the_real_output() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guide/operations.md");
-    let page = fs::read_to_string(page).expect("the guide");
+    let book = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    let read = |name| fs::read_to_string(book.join(name)).expect("a page");
+    let page = ["guide/operations.md", "reference/command-line.md"].map(read).concat();
     let server =
         Server::valkey9().config(["appendonly", "yes"]).config(["appendfsync", "everysec"]);
     let server = server.start().expect("a server");

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::Context as _;
 use tairlock::{BackendErrorKind, Confirm, Error, doctor::Severity};
 use tairlock_core::driver::redis::deployment::parse_confirm;
 use tairlock_tests::{
@@ -15,7 +16,7 @@ use tairlock_tidy::tables::tables;
 use crate::{for_either_driver, kind, push, take};
 
 for_either_driver!(
-    doctor_gives_the_verdicts_of_the_page,
+    doctor_advises_the_setting_of_the_page,
     doctor_gives_one_true_finding_behind_the_proxy,
     failover_loses_no_confirmed_call,
     locks_resume_when_a_new_replica_is_built,
@@ -57,10 +58,14 @@ pub(crate) fn confirming(
     driver.connect(&config).expect("a client")
 }
 
-fn doctor_gives_the_verdicts_of_the_page(driver: &dyn Driver) {
+fn doctor_advises_the_setting_of_the_page(driver: &dyn Driver) {
     for (architecture, row) in INSTANCES {
         let instance = TairInstance::start(architecture, 1);
-        for column in ["unset", "1", "degrading:1:60s"] {
+        let verdicts = match cell(row, "Can confirm") {
+            "yes" => ["sound, and advises `1`", "sound", "warning, and advises `1`"],
+            _ => ["sound", "critical", "critical"],
+        };
+        for (column, expected) in ["unset", "1", "degrading:1:60s"].into_iter().zip(verdicts) {
             let report = confirming(driver, instance.url(), setting(column)).doctor().unwrap();
             let verdict = match report.worst() {
                 Some(Severity::Critical) => "critical",
@@ -72,7 +77,7 @@ fn doctor_gives_the_verdicts_of_the_page(driver: &dyn Driver) {
             let advice =
                 advice.map(|it| format!(", and advises `{}`", it.split(' ').next().unwrap()));
             let said = format!("{verdict}{}", advice.unwrap_or_default());
-            assert_eq!(said, cell(row, column), "{architecture:?} with {column}:\n{report}");
+            assert_eq!(said, expected, "{architecture:?} with {column}:\n{report}");
         }
     }
 }
@@ -105,6 +110,34 @@ fn doctor_prints_the_ttl_of_the_page_until_it_is_set() {
             assert_eq!(report.contains(line), ttl < TTL, "{report}");
         }
     }
+}
+
+// Another program has sent `EXSET seats:lear-20:00 100 EX 3600`.
+#[tairlock::optimistic_retry(key = "seats:{show:raw}", expire = keep, timeout = "90s")]
+async fn take_seat(#[value] left: &mut u32, show: &str) -> anyhow::Result<()> {
+    *left = left.checked_sub(1).context("sold out")?;
+    Ok(())
+}
+
+/// A program's own `EXCAS` under the attribute lost updates, because a conflict is no error reply.
+#[tokio::test]
+async fn existing_tair_string_keeps_its_expiry_and_every_update() -> anyhow::Result<()> {
+    let server = tair(Server::redis7()).start().expect("a server");
+    let redis = &mut redis::Client::open(server.url())?.get_connection()?;
+    let key = "seats:lear-20:00";
+    redis::cmd("EXSET").arg((key, 100, "EX", 3600)).exec(redis)?;
+
+    let mut calls = Vec::new();
+    for _instance in 0..8 {
+        let builder = tairlock::Client::builder().url(server.url()).connect_timeout(HANG_TIMEOUT);
+        let client = builder.response_timeout(HANG_TIMEOUT).build().await?;
+        calls.push(tairlock::testing::with_default(client, take_seat("lear-20:00")));
+    }
+    futures_util::future::try_join_all(calls).await?;
+
+    assert_eq!(redis::cmd("EXGET").arg(key).query::<(u32, u64)>(redis)?, (92, 9));
+    assert!(redis::cmd("TTL").arg(key).query::<i64>(redis)? > 0);
+    Ok(())
 }
 
 /// Defines a function under each attribute, and a test that calls them.

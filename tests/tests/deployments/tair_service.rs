@@ -20,30 +20,32 @@ use tower::ServiceExt;
 
 use crate::tair_page::PAGE;
 
-#[optimistic_retry(keys = ["{{mug}}:stock", "{{mug}}:delivery:{id}"], timeout = "90s")]
-async fn book(
-    #[value(default = 0)] stock: &mut u32,
-    #[value(default = false)] is_booked: &mut bool,
+#[optimistic_retry(keys = ["{{{user}}}:balance", "{{{user}}}:credit:{id}"], timeout = "90s")]
+async fn credit(
+    #[value(default = 0)] balance: &mut u64,
+    #[value(default = false)] is_credited: &mut bool,
+    user: u64,
     id: u64,
-) -> Result<(), Error> {
-    if !*is_booked {
-        *stock += 1;
-        *is_booked = true;
+    cents: u64,
+) -> Result<(), tairlock::Error> {
+    if !*is_credited {
+        *balance += cents;
+        *is_credited = true;
     }
     Ok(())
 }
 
-async fn deliver(Path(id): Path<u64>) -> Result<(), LockRejection> {
-    book(id).await.map_err(|error| LockRejection::from(error).not_executed())
+async fn pay_bonus(Path((user, id)): Path<(u64, u64)>) -> Result<(), LockRejection> {
+    credit(user, id, 500).await.map_err(|error| LockRejection::from(error).not_executed())
 }
 
-// Also give this client to `set_default`, because `book` uses that one.
+// Also give this client to `set_default`, because `credit` uses that one.
 fn routes(client: Client) -> Router {
     // `Rerun` lets a retry run after a crash too.
     let idempotency =
         Idempotency::new(client).wait(Duration::from_secs(140)).on_incomplete(OnIncomplete::Rerun);
     let layer = IdempotencyLayer::new(idempotency).global_scope();
-    Router::new().route("/deliveries/{id}", post(deliver)).layer(layer)
+    Router::new().route("/bonuses/{user}/{id}", post(pay_bonus)).layer(layer)
 }
 
 async fn is_ready(client: &Client, has_succeeded: &AtomicBool) -> bool {
@@ -54,21 +56,22 @@ async fn is_ready(client: &Client, has_succeeded: &AtomicBool) -> bool {
 }
 
 #[test]
-fn functions_above_are_those_of_the_page() {
-    for beginning in ["#[optimistic_retry(", "async fn is_ready"] {
-        let code = PAGE[PAGE.find(beginning).unwrap()..].split("```").next().unwrap();
-        assert!(include_str!("tair_service.rs").contains(code), "{code}");
-    }
+fn probe_above_is_that_of_the_page() {
+    let code = PAGE[PAGE.find("async fn is_ready").unwrap()..].split("```").next().unwrap();
+    assert!(include_str!("tair_service.rs").contains(code), "{code}");
 }
 
 /// The mistake that the page warns of: the id is not checked.
-#[optimistic_retry(keys = ["{{mug}}:stock", "{{mug}}:delivery:{id}"], timeout = "90s")]
-async fn book_blindly(
-    #[value(default = 0)] stock: &mut u32,
-    #[value(default = false)] is_booked: &mut bool,
+#[optimistic_retry(keys = ["{{{user}}}:balance", "{{{user}}}:credit:{id}"], timeout = "90s")]
+async fn credit_blindly(
+    #[value(default = 0)] balance: &mut u64,
+    #[value(default = false)] is_credited: &mut bool,
+    user: u64,
     id: u64,
-) -> Result<(), Error> {
-    (*stock, *is_booked) = (*stock + 1, true);
+    cents: u64,
+) -> Result<(), tairlock::Error> {
+    *balance += cents;
+    *is_credited = true;
     Ok(())
 }
 
@@ -80,7 +83,7 @@ enum Form {
     BlindRerun,
 }
 
-/// The statuses of a delivery whose reply is lost and of its retry, and how often it is booked.
+/// The statuses of a bonus whose reply is lost and of its retry, and how often it is booked.
 const OUTCOMES: [(Form, [u16; 2], u32); 4] = [
     (Form::WithoutRemedy, [503, 409], 1),
     (Form::AsOnThePage, [503, 200], 1),
@@ -92,26 +95,32 @@ fn service(client: &Client, form: Form) -> Router {
     let mut idempotency = Idempotency::new(client.clone()).wait(HANG_TIMEOUT);
     let handler = match form {
         Form::AsOnThePage => return routes(client.clone()),
-        Form::WithoutRemedy => post(async |Path(id)| book(id).await.map_err(LockRejection::from)),
-        Form::BlindNotExecuted => post(async |Path(id)| {
-            book_blindly(id).await.map_err(|error| LockRejection::from(error).not_executed())
+        Form::WithoutRemedy => {
+            post(async |Path((user, id))| credit(user, id, 500).await.map_err(LockRejection::from))
+        }
+        Form::BlindNotExecuted => post(async |Path((user, id))| {
+            credit_blindly(user, id, 500)
+                .await
+                .map_err(|error| LockRejection::from(error).not_executed())
         }),
         Form::BlindRerun => {
             idempotency = idempotency.on_incomplete(OnIncomplete::Rerun);
-            post(async |Path(id)| book_blindly(id).await.map_err(LockRejection::from))
+            post(async |Path((user, id))| {
+                credit_blindly(user, id, 500).await.map_err(LockRejection::from)
+            })
         }
     };
     let layer = IdempotencyLayer::new(idempotency).global_scope();
-    Router::new().route("/deliveries/{id}", handler).layer(layer)
+    Router::new().route("/bonuses/{user}/{id}", handler).layer(layer)
 }
 
 async fn send(service: &Router, id: u64) -> u16 {
-    let request = Request::post(format!("/deliveries/{id}")).header("idempotency-key", id);
+    let request = Request::post(format!("/bonuses/7/{id}")).header("idempotency-key", id);
     service.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap().status().as_u16()
 }
 
-async fn stock(client: &Client) -> u32 {
-    client.versioned::<u32>("{mug}:stock").read().await.unwrap().unwrap().value
+async fn balance(client: &Client) -> u32 {
+    client.versioned::<u32>("{7}:balance").read().await.unwrap().unwrap().value
 }
 
 async fn connect(instance: &TairInstance) -> Client {
@@ -128,12 +137,12 @@ async fn retry_after_a_lost_reply_books_once_only_if_the_id_is_checked() {
         assert_eq!(send(&service, 1).await, 200);
 
         // One script reads the values, and then commits them.
-        let script = proxy.texts().into_iter().find(|it| it.contains("{mug}:delivery")).unwrap();
+        let script = proxy.texts().into_iter().find(|it| it.contains("{7}:credit")).unwrap();
         let script = script.split(' ').take(2).collect::<Vec<_>>().join(" ");
         proxy.once(&script, Fault::Delay(Duration::ZERO));
         proxy.once(&script, Fault::SwallowAndCut);
         assert_eq!([send(&service, 2).await, send(&service, 2).await], statuses, "{form:?}");
-        assert_eq!(stock(&client).await, 1 + bookings, "{form:?}");
+        assert_eq!(balance(&client).await, 500 * (1 + bookings), "{form:?}");
     }
 }
 
@@ -144,9 +153,9 @@ async fn test_kit_has_the_same_outcomes() {
         let client = store.machine_with("test", |it| it.command_set(CommandSet::Tair));
         let service = service(&client, form);
         assert_eq!(store.run(send(&service, 1)).await, 200);
-        store.inject(testing::Fault::disconnected().during(Operation::Write).on("{mug}:stock"));
+        store.inject(testing::Fault::disconnected().during(Operation::Write).on("{7}:balance"));
         let found = [store.run(send(&service, 2)).await, store.run(send(&service, 2)).await];
-        assert_eq!((found, stock(&client).await), (statuses, 1 + bookings), "{form:?}");
+        assert_eq!((found, balance(&client).await), (statuses, 500 * (1 + bookings)), "{form:?}");
     }
 }
 
@@ -196,7 +205,7 @@ async fn layers_inherit_the_clients_ttl_within_their_limit() {
     let client = store.machine_with("test", |it| it.ttl(Duration::from_secs(3_600)));
     let locking = tairlock_axum::LockLayer::new(client.clone(), |_| Some("lock:stock"));
     let handler = post(async || std::future::pending::<()>().await);
-    let service = Router::new().route("/deliveries/{id}", handler).route_layer(locking);
+    let service = Router::new().route("/bonuses/{user}/{id}", handler).route_layer(locking);
     let service = service.layer(IdempotencyLayer::new(Idempotency::new(client)).global_scope());
     tokio::spawn(async move { send(&service, 1).await });
     store.advance(Duration::ZERO).await;

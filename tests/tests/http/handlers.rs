@@ -1,5 +1,7 @@
 //! Tests of annotated handlers with every kind of argument, as `docs/guide/handlers.md` shows them.
 
+mod busy_retry;
+mod nested_routes;
 mod on_actix;
 mod on_axum;
 

@@ -102,8 +102,8 @@ pub(crate) fn of_kind(kind: &str) -> Rejection {
 }
 
 fn docs() -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guide/handlers.md");
-    std::fs::read_to_string(path).expect("docs/guide/handlers.md")
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/errors.md");
+    std::fs::read_to_string(path).expect("docs/reference/errors.md")
 }
 
 /// Status, headers (except the date) and body.
@@ -145,10 +145,10 @@ async fn frameworks_respond_alike_to_every_rejection() {
         assert_eq!(body.as_object().expect("an object").len(), 3, "{kind}");
         assert!(!format!("{response:?}").contains("secret"), "{kind} reveals a secret");
 
-        // The page that `type` links to has the same row.
+        // The reference has the same row.
         let after = retry_after.map_or("–".to_owned(), |after| format!("{after} s"));
         let row = format!("| <a id=\"{kind}\"></a>`{kind}` | {status} | {after} |");
-        assert!(docs.contains(&row), "docs/guide/handlers.md has no {row}");
+        assert!(docs.contains(&row), "docs/reference/errors.md has no {row}");
     }
 }
 

@@ -16,10 +16,10 @@ fn page(name: &str) -> String {
 
 #[test]
 fn every_command_of_an_encoding_is_listed() {
-    let pages = page("servers.md") + &page("../design/commands.md");
+    let page = page("servers.md");
     for encoding in OpKind::ALL.into_iter().flat_map(OpKind::encodings) {
         for name in encoding.name().split(" and ") {
-            assert!(pages.contains(&format!("`{name}`")), "docs/design/commands.md lacks {name}");
+            assert!(page.contains(&format!("`{name}`")), "docs/reference/servers.md lacks {name}");
         }
     }
 }

@@ -11,8 +11,8 @@ const UNOWNED: &str = "github.com/tairlock";
 const PROBLEM_TYPE: &str =
     r#""type":"https://github.com/tairlock/tairlock/blob/main/docs/guide/handlers.md#"#;
 
-/// The folders whose pages few users need. The built book has none of them.
-const BESIDE_THE_BOOK: [&str; 3] = ["docs/design/", "docs/benchmarks/", "docs/archive/"];
+/// The pages that few users need. The built book has none of them.
+const BESIDE_THE_BOOK: [&str; 3] = ["docs/design/", "docs/benchmarks/", "docs/upgrading.md"];
 
 /// The folder whose blocks of Rust form one project, which `tests/packages` builds and runs.
 const TUTORIAL: &str = "tutorial/";
@@ -146,6 +146,21 @@ fn unowned_address_is_found_in_links_and_commands() {
     assert_eq!(unowned_addresses(&link).len(), 1);
     assert_eq!(unowned_addresses(&command).len(), 1);
     assert!(unowned_addresses(&format!("{{{PROBLEM_TYPE}busy\"}}")).is_empty());
+}
+
+/// The design notes give reasons, and a reader of the built book does not have them.
+#[test]
+fn book_sends_nobody_to_the_design_notes() {
+    let mut found = Vec::new();
+    for page in files("docs", ".md").iter().filter(|page| is_in_book(&page.path)) {
+        let lines = at_lines(&page.text, |line| {
+            // That note shows generated code, which is no behaviour.
+            let is_named = line.replace("design/expansions.md", "").contains("design/");
+            is_named.then(|| "names a design note; state the behaviour in the book".to_owned())
+        });
+        found.extend(lines.iter().map(|line| format!("{}:{line}", page.path)));
+    }
+    assert!(found.is_empty(), "\n{}", found.join("\n"));
 }
 
 #[test]

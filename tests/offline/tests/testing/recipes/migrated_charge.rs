@@ -1,5 +1,5 @@
 //! An order that moves from a lock to `#[run_once]`. It can go wrong in all these ways, which is why
-//! `docs/guide/migration.md` keeps each order with the code that began it.
+//! `docs/tutorial/payment.md` keeps each order with the code that began it.
 
 use std::{
     sync::{Arc, Mutex},

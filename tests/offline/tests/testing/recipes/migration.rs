@@ -1,4 +1,4 @@
-//! The translations of `SET NX`, from `docs/guide/migration.md`.
+//! The translations of `SET NX`, from `docs/guide/migration.md` and `docs/guide/databases.md`.
 
 use anyhow::Result;
 use tairlock::{
@@ -9,7 +9,7 @@ use tairlock::{
 use super::{database::Database, pass};
 use crate::secs;
 
-#[distributed_lock(key = "account:{id:raw}", ttl = 30, wait = 0, on_cancel = finish, on_lost = finish)]
+#[distributed_lock(key = "account:{id:raw}", wait = 0, on_cancel = finish, on_lost = finish)]
 async fn deposit(db: Database, id: String, payment: u64, cents: u64) -> Result<()> {
     let mut transaction = db.begin().await?;
     // SELECT balance FROM account WHERE id = $1 FOR UPDATE
@@ -22,7 +22,7 @@ async fn deposit(db: Database, id: String, payment: u64, cents: u64) -> Result<(
 }
 
 /// The last step of the migration.
-#[distributed_lock(key = "account:{id:raw}", ttl = 30, max_hold = 30, wait = 0, on_cancel = finish, on_lost = finish)]
+#[distributed_lock(key = "account:{id:raw}", max_hold = 30, wait = 0, on_cancel = finish, on_lost = finish)]
 async fn bounded_deposit(db: Database, id: String, payment: u64, cents: u64) -> Result<()> {
     let mut transaction = db.begin().await?;
     let balance = transaction.balance_for_update(&id).await?;
@@ -112,7 +112,7 @@ async fn max_hold_beside_an_old_instance_loses_a_deposit() -> Result<()> {
 
 #[tokio::test(start_paused = true)]
 async fn statement_that_outlives_max_hold_commits_unless_it_is_cancelled() -> Result<()> {
-    #[distributed_lock(key = "account:{id:raw}", ttl = 30, max_hold = 30)]
+    #[distributed_lock(key = "account:{id:raw}", max_hold = 30)]
     async fn cancelled_deposit(db: &Database, id: &str) -> Result<()> {
         let mut transaction = db.begin().await?;
         transaction.set_balance(id, 5).await?;

@@ -34,6 +34,11 @@ async fn every_hour(mailer: Mailer, clock: impl Fn() -> u64) {
     }
 }
 
+/// Pass `UNIX_EPOCH.elapsed()?` as `now`.
+fn nearest_hour(now: Duration) -> u64 {
+    (now.as_secs() + 1800) / 3600
+}
+
 #[derive(Clone)]
 struct Mailer {
     instance: &'static str,
@@ -71,4 +76,11 @@ async fn tick_is_taken_over_but_neither_repeated_nor_overlapped() {
         "late begins 1, late ends 1, early begins 2, early begins 3, early ends 3, \
          late begins 4, late ends 4"
     );
+}
+
+#[test]
+fn timer_that_is_early_or_late_names_its_own_hour() {
+    for millis in [7_199_999, 7_200_000, 7_200_001] {
+        assert_eq!(nearest_hour(Duration::from_millis(millis)), 2);
+    }
 }

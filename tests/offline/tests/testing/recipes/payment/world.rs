@@ -63,8 +63,9 @@ impl World {
         store.check_slots();
         provider.books().honours_keys = HAS_KEYS;
         let [victim, survivor] = ["victim", "survivor"].map(|name| Wallets {
-            client: store
-                .machine_with(name, |client| client.confirm(confirm).confirm_writes(false)),
+            client: store.machine_with(name, |client| {
+                client.ttl(secs(30)).confirm(confirm).confirm_writes(false)
+            }),
             bank: Bank(provider.clone()),
         });
         Self { store, victim, survivor }

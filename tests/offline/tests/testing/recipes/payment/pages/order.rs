@@ -28,7 +28,6 @@ impl Wallets {
         key = "topup:{user}:{id}",
         using = self.client,
         keep = "7d",
-        ttl = TTL,
         wait = PATIENCE,
         rerun_unknown = true,
         on_cancel = finish_on_clone,

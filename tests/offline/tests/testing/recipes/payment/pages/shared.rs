@@ -7,8 +7,6 @@ const ALERT_AGE: Duration = Duration::from_secs(30 * 60);
 const BANK_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a call keeps trying, which must outlast a failover.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// A failover must end within two thirds of this. It suits the sentinels of chapter 8.
-const TTL: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]
 struct Wallets {
@@ -129,7 +127,6 @@ impl Wallets {
     #[distributed_lock(
         key = "sweep:topups",
         using = self.client,
-        ttl = TTL,
         on_busy = skip,
         min_hold = "5m",
         on_cancel = drop

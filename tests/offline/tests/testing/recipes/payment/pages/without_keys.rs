@@ -1,11 +1,10 @@
-// The payment of `docs/guide/once.md`, word for word.
+// The payment without idempotency keys of `docs/tutorial/payment.md`, word for word.
 
 impl Wallets {
     #[run_once(
         key = "topup:{user}:{id}",
         using = self.client,
         keep = "7d",
-        ttl = TTL,
         wait = PATIENCE,
         rerun_unknown = true,
         on_cancel = finish_on_clone,

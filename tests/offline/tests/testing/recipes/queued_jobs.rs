@@ -1,0 +1,61 @@
+//! Jobs that queue for one lock, from `docs/guide/once.md`, on an instance that crashes.
+
+use tairlock::{
+    distributed_lock, run_once,
+    testing::{Fault, TestStore, with_default},
+};
+
+use super::pass;
+use crate::secs;
+
+#[distributed_lock(key = "lock:printer", wait = "10m", on_cancel = finish)]
+#[run_once(key = "label:{order}", attempt = attempt)]
+async fn print_label(order: u64) -> anyhow::Result<()> {
+    attempt.mark_unknown();
+    send_to_printer(order).await
+}
+
+/// The order that the page warns of.
+#[run_once(key = "label:{order}", attempt = attempt, on_cancel = finish)]
+#[distributed_lock(key = "lock:printer", wait = "10m")]
+async fn record_and_then_queue(order: u64) -> anyhow::Result<()> {
+    attempt.mark_unknown();
+    send_to_printer(order).await
+}
+
+async fn send_to_printer(_order: u64) -> anyhow::Result<()> {
+    pass(secs(2)).await;
+    Ok(())
+}
+
+/// Starts 20 jobs, cuts their instance off during the first, and counts the unknown outcomes.
+async fn unknown_after_a_crash<F>(job: fn(u64) -> F) -> usize
+where
+    F: Future<Output = anyhow::Result<()>> + Send + 'static,
+{
+    let store = TestStore::with_tokio_time();
+    let victim = store.machine("victim");
+    for order in 0..20 {
+        tokio::spawn(with_default(victim.clone(), job(order)));
+    }
+    pass(secs(1)).await;
+    store.inject(Fault::outage().from_machine("victim"));
+    pass(secs(15)).await;
+
+    let mut unknown = store.client().unknown_runs::<()>("label:*");
+    let mut count = 0;
+    while let Some(page) = unknown.next_page().await.unwrap() {
+        count += page.into_iter().count();
+    }
+    count
+}
+
+#[tokio::test(start_paused = true)]
+async fn crash_with_the_lock_above_leaves_only_the_running_job_unknown() {
+    assert_eq!(unknown_after_a_crash(print_label).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn crash_with_the_lock_below_leaves_every_job_unknown() {
+    assert_eq!(unknown_after_a_crash(record_and_then_queue).await, 20);
+}

@@ -1,0 +1,49 @@
+//! The middleware of `docs/guide/handlers.md`, on the paths for which a key function that parsed
+//! the path itself took no lock.
+
+use axum::middleware::{Next, from_fn_with_state};
+use axum::{Router, extract::Request, response::Response, routing::post};
+
+async fn lock_order(
+    order: Locked<Order>,
+    request: Request,
+    next: Next,
+) -> Result<Response, LockRejection> {
+    order.into_lock().run_to_end(async { Ok(next.run(request).await) }).await
+}
+
+fn routes(client: tairlock::Client) -> Router {
+    let orders = Router::new()
+        .route("/{id}", post(async || "edited"))
+        .route("/{id}/pay", post(async || "paid"))
+        .route_layer(from_fn_with_state(client, lock_order));
+    Router::new().nest("/orders", orders)
+}
+
+// The page has these from its previous example, or does not need them.
+use futures_util::future::join_all;
+use tairlock_axum::{LockRejection, Locked};
+use tower::ServiceExt as _;
+
+use super::Order;
+
+#[tokio::test]
+async fn request_for_a_locked_order_never_reaches_its_handler() {
+    let client = tairlock::Client::in_memory();
+    let _held = client.lock("order:7").ttl(tairlock_tests::HANG_TIMEOUT).acquire().await.unwrap();
+    let app = &routes(client.clone()).nest("/v1", routes(client.clone()));
+    let cases = [
+        ("/orders/7", 423),
+        ("/orders/07", 423),
+        ("/orders/%37", 423),
+        ("/orders/7/pay", 423),
+        ("/v1/orders/7", 423),
+        ("/orders/seven", 400),
+        ("/orders/8", 200),
+    ];
+    let answers = cases.map(|(path, _)| async move {
+        let request = Request::post(path).body(String::new()).unwrap();
+        (path, app.clone().oneshot(request).await.unwrap().status().as_u16())
+    });
+    assert_eq!(join_all(answers).await, cases);
+}
