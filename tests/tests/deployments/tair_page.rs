@@ -120,7 +120,7 @@ async fn take_seat(#[value] left: &mut u32, show: &str) -> anyhow::Result<()> {
 }
 
 /// A program's own `EXCAS` under the attribute lost updates, because a conflict is no error reply.
-#[tokio::test]
+#[::tokio::test]
 async fn existing_tair_string_keeps_its_expiry_and_every_update() -> anyhow::Result<()> {
     let server = tair(Server::redis7()).start().expect("a server");
     let redis = &mut redis::Client::open(server.url())?.get_connection()?;

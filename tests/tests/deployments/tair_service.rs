@@ -7,7 +7,7 @@ use std::{
 
 use axum::{Router, body::Body, extract::Path, http::Request, routing::post};
 use tairlock::{
-    Client, CommandSet, Confirm, Error, Operation, optimistic_retry,
+    Client, CommandSet, Confirm, Operation,
     testing::{self, TestStore},
 };
 use tairlock_axum::{Idempotency, IdempotencyLayer, LockRejection, OnIncomplete};
@@ -20,7 +20,10 @@ use tower::ServiceExt;
 
 use crate::tair_page::PAGE;
 
-#[optimistic_retry(keys = ["{{{user}}}:balance", "{{{user}}}:credit:{id}"], timeout = "90s")]
+#[tairlock::optimistic_retry(
+    keys = ["{{{user}}}:balance", "{{{user}}}:credit:{id}"],
+    timeout = "90s"
+)]
 async fn credit(
     #[value(default = 0)] balance: &mut u64,
     #[value(default = false)] is_credited: &mut bool,
@@ -62,7 +65,10 @@ fn probe_above_is_that_of_the_page() {
 }
 
 /// The mistake that the page warns of: the id is not checked.
-#[optimistic_retry(keys = ["{{{user}}}:balance", "{{{user}}}:credit:{id}"], timeout = "90s")]
+#[tairlock::optimistic_retry(
+    keys = ["{{{user}}}:balance", "{{{user}}}:credit:{id}"],
+    timeout = "90s"
+)]
 async fn credit_blindly(
     #[value(default = 0)] balance: &mut u64,
     #[value(default = false)] is_credited: &mut bool,
@@ -167,7 +173,7 @@ fn blocking_test_kit_loses_the_last_writer_only_as_tair() {
         value.create(&0).unwrap();
         store.inject(testing::Fault::disconnected().during(Operation::Write));
         match (set, store.run(|| value.update(crate::add))) {
-            (CommandSet::Tair, Err(Error::MaybeCommitted { .. }))
+            (CommandSet::Tair, Err(tairlock::Error::MaybeCommitted { .. }))
             | (CommandSet::Scripts, Ok(())) => {}
             other => panic!("{other:?}"),
         }

@@ -37,6 +37,13 @@ async fn ship_order(client: Client, id: u64) -> Result<String, tairlock::Error> 
     Ok(format!("order {id} is shipped"))
 }
 
+/// The mistake that the page warns of: a busy lock inside the handler is not marked.
+#[post("/orders/{id}/unmarked")]
+async fn unmarked(client: Data<Client>, id: Path<u64>) -> Result<String, LockRejection> {
+    check_address(*id).await;
+    Ok(ship_order(Client::clone(&client), *id).await?)
+}
+
 static MAILS: Mutex<Vec<u64>> = Mutex::new(Vec::new());
 
 async fn check_address(_order: u64) {
@@ -52,8 +59,12 @@ async fn retry_after_a_busy_lock_is_served_with_one_mail() {
     let client = Client::builder().in_memory().ttl(HANG_TIMEOUT).build().await.unwrap();
     let middleware = IdempotencyMiddleware::new(Idempotency::new(client.clone())).global_scope();
     let app = App::new().app_data(Data::new(client.clone())).wrap(middleware);
-    let app = test::init_service(app.service(edit).service(ship)).await;
-    for (key, path) in [("lock:order:7", "/orders/7"), ("lock:order:8", "/orders/8/ship")] {
+    let app = test::init_service(app.service(edit).service(ship).service(unmarked)).await;
+    for (key, path, status_of_retry) in [
+        ("lock:order:7", "/orders/7", 200),
+        ("lock:order:8", "/orders/8/ship", 200),
+        ("lock:order:9", "/orders/9/unmarked", 409),
+    ] {
         let send = async || {
             let request = test::TestRequest::post().uri(path);
             let request = request.insert_header(("idempotency-key", path));
@@ -62,7 +73,7 @@ async fn retry_after_a_busy_lock_is_served_with_one_mail() {
         let guard = client.lock(key).acquire().await.unwrap();
         assert_eq!(send().await, 423, "{path}");
         assert!(guard.release().await.unwrap().was_held());
-        assert_eq!(send().await, 200, "{path}");
+        assert_eq!(send().await, status_of_retry, "{path}");
     }
     assert_eq!(*MAILS.lock().unwrap(), [7, 8]);
 }

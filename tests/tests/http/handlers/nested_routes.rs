@@ -22,10 +22,19 @@ fn routes(client: tairlock::Client) -> Router {
 
 // The page has these from its previous example, or does not need them.
 use futures_util::future::join_all;
-use tairlock_axum::{LockRejection, Locked};
+use tairlock_axum::{LockLayer, LockRejection, Locked};
 use tower::ServiceExt as _;
 
 use super::Order;
+
+/// The mistake that the page warns of.
+fn routes_that_parse_the_path(client: tairlock::Client) -> Router {
+    let by_path = LockLayer::new(client, |request| {
+        Some(format!("order:{}", request.uri.path().strip_prefix("/orders/")?))
+    });
+    let orders = Router::new().route("/{id}", post(async || "edited")).route_layer(by_path);
+    Router::new().nest("/orders", orders)
+}
 
 #[tokio::test]
 async fn request_for_a_locked_order_never_reaches_its_handler() {
@@ -46,4 +55,7 @@ async fn request_for_a_locked_order_never_reaches_its_handler() {
         (path, app.clone().oneshot(request).await.unwrap().status().as_u16())
     });
     assert_eq!(join_all(answers).await, cases);
+
+    let request = Request::post("/orders/7").body(String::new()).unwrap();
+    assert_eq!(routes_that_parse_the_path(client).oneshot(request).await.unwrap().status(), 200);
 }
