@@ -82,6 +82,7 @@ fn unasync(text: &str) -> String {
     let text = lines.join("\n") + "\n";
     let text = text.replace(".await", "").replace("async fn ", "fn ");
     let text = text.replace("gate(async {", "gate(|| {").replace("gate(async move {", "gate(|| {");
+    let text = text.replace("run(|attempt| async move {", "run(|attempt| {");
     text.replace("#[tokio::main] ", "").replace("tairlock::", "tairlock_sync::")
 }
 
