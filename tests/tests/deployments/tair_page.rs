@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use anyhow::Context as _;
 use tairlock::{BackendErrorKind, Confirm, Error, doctor::Severity};
 use tairlock_core::driver::redis::deployment::parse_confirm;
 use tairlock_tests::{
@@ -110,34 +109,6 @@ fn doctor_prints_the_ttl_of_the_page_until_it_is_set() {
             assert_eq!(report.contains(line), ttl < TTL, "{report}");
         }
     }
-}
-
-// Another program has sent `EXSET seats:lear-20:00 100 EX 3600`.
-#[tairlock::optimistic_retry(key = "seats:{show:raw}", expire = keep, timeout = "90s")]
-async fn take_seat(#[value] left: &mut u32, show: &str) -> anyhow::Result<()> {
-    *left = left.checked_sub(1).context("sold out")?;
-    Ok(())
-}
-
-/// A program's own `EXCAS` under the attribute lost updates, because a conflict is no error reply.
-#[::tokio::test]
-async fn existing_tair_string_keeps_its_expiry_and_every_update() -> anyhow::Result<()> {
-    let server = tair(Server::redis7()).start().expect("a server");
-    let redis = &mut redis::Client::open(server.url())?.get_connection()?;
-    let key = "seats:lear-20:00";
-    redis::cmd("EXSET").arg((key, 100, "EX", 3600)).exec(redis)?;
-
-    let mut calls = Vec::new();
-    for _instance in 0..8 {
-        let builder = tairlock::Client::builder().url(server.url()).connect_timeout(HANG_TIMEOUT);
-        let client = builder.response_timeout(HANG_TIMEOUT).build().await?;
-        calls.push(tairlock::testing::with_default(client, take_seat("lear-20:00")));
-    }
-    futures_util::future::try_join_all(calls).await?;
-
-    assert_eq!(redis::cmd("EXGET").arg(key).query::<(u32, u64)>(redis)?, (92, 9));
-    assert!(redis::cmd("TTL").arg(key).query::<i64>(redis)? > 0);
-    Ok(())
 }
 
 /// Defines a function under each attribute, and a test that calls them.

@@ -1,10 +1,11 @@
-//! The section on services of the page on Tair, on a stand-in and on the test kit.
+//! The sections on updates and services of the page on Tair, on a stand-in and on the test kit.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
 
+use anyhow::Context as _;
 use axum::{Router, body::Body, extract::Path, http::Request, routing::post};
 use tairlock::{
     Client, CommandSet, Confirm, Operation,
@@ -12,9 +13,10 @@ use tairlock::{
 };
 use tairlock_axum::{Idempotency, IdempotencyLayer, LockRejection, OnIncomplete};
 use tairlock_tests::{
-    HANG_TIMEOUT,
+    HANG_TIMEOUT, Server,
     proxy::Fault,
     tair_instance::{Architecture, TairInstance},
+    targets::tair,
 };
 use tower::ServiceExt;
 
@@ -221,4 +223,32 @@ async fn layers_inherit_the_clients_ttl_within_their_limit() {
         ttls.push(holder.remaining().unwrap().as_secs());
     }
     assert_eq!(ttls, [3_600, 300]);
+}
+
+// Another program has sent `EXSET seats:lear-20:00 100 EX 3600`.
+#[tairlock::optimistic_retry(key = "seats:{show:raw}", expire = keep, timeout = "90s")]
+async fn take_seat(#[value] left: &mut u32, show: &str) -> anyhow::Result<()> {
+    *left = left.checked_sub(1).context("sold out")?;
+    Ok(())
+}
+
+/// A program's own `EXCAS` under the attribute lost updates, because a conflict is no error reply.
+#[tokio::test]
+async fn existing_tair_string_keeps_its_expiry_and_every_update() -> anyhow::Result<()> {
+    let server = tair(Server::redis7()).start().expect("a server");
+    let redis = &mut redis::Client::open(server.url())?.get_connection()?;
+    let key = "seats:lear-20:00";
+    redis::cmd("EXSET").arg((key, 100, "EX", 3600)).exec(redis)?;
+
+    let mut calls = Vec::new();
+    for _instance in 0..8 {
+        let builder = Client::builder().url(server.url()).connect_timeout(HANG_TIMEOUT);
+        let client = builder.response_timeout(HANG_TIMEOUT).build().await?;
+        calls.push(testing::with_default(client, take_seat("lear-20:00")));
+    }
+    futures_util::future::try_join_all(calls).await?;
+
+    assert_eq!(redis::cmd("EXGET").arg(key).query::<(u32, u64)>(redis)?, (92, 9));
+    assert!(redis::cmd("TTL").arg(key).query::<i64>(redis)? > 0);
+    Ok(())
 }
