@@ -89,6 +89,7 @@ impl Hosts {
             table ip faults {{
                 set silenced {{ type ipv4_addr; flags dynamic; }}
                 set ports {{ type inet_service; flags dynamic; }}
+                set known {{ type inet_service; flags dynamic, timeout; }}
                 chain pass {{
                     type filter hook forward priority 0
                     {rules}
@@ -130,6 +131,24 @@ impl Hosts {
         self.filter(&format!("tcp sport {{ {ports} }} drop; tcp dport {{ {ports} }} drop"))
     }
 
+    /// Makes the router a gateway that silently forgets each new connection of the client once that
+    /// has sent nothing for the time `idle`.
+    pub(crate) fn forget_idle_connections(&self, idle: Duration) -> Result<()> {
+        let client = Host::CLIENT.ip();
+        let remember = format!("update @known {{ tcp sport timeout {}s }} accept", idle.as_secs());
+        self.filter(&format!(
+            "ip saddr {client} tcp flags syn {remember}
+            ip saddr {client} tcp sport @known {remember}
+            ip saddr {client} drop"
+        ))
+    }
+
+    /// Lets the client's kernel repeat a lost keepalive probe after 1 s, instead of 75 s.
+    pub(crate) fn hasten_probes(&self) -> Result<()> {
+        let script = "echo 1 >/proc/sys/net/ipv4/tcp_keepalive_intvl";
+        output(self.command(Host::CLIENT, "sh").args(["-c", script])).map(drop)
+    }
+
     /// Keeps the client's next connection to `port` of each server from opening.
     ///
     /// Its repeated `SYN` is dropped too, so that a test may have a connect timeout above 1 s.
@@ -163,12 +182,16 @@ impl Hosts {
         })
     }
 
-    fn client_sockets(&self) -> Result<Vec<Socket>> {
-        let listing = output(self.command(Host::CLIENT, "ss").arg("-Htn"))?;
+    pub(crate) fn client_sockets(&self) -> Result<Vec<Socket>> {
+        let listing = output(self.command(Host::CLIENT, "ss").arg("-Htno"))?;
         let parse = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
             [_state, _received, unacknowledged, local, ..] => {
                 let (_, port) = local.rsplit_once(':').context("no port")?;
-                Ok(Socket { port: port.into(), has_unacknowledged: unacknowledged != "0" })
+                Ok(Socket {
+                    port: port.into(),
+                    has_unacknowledged: unacknowledged != "0",
+                    has_keepalive: line.contains("timer:(keepalive"),
+                })
             }
             _ => bail!("ss has printed {line:?}"),
         };
@@ -186,9 +209,11 @@ impl Drop for Hosts {
     }
 }
 
-struct Socket {
-    port: String,
+pub(crate) struct Socket {
+    pub(crate) port: String,
     has_unacknowledged: bool,
+    /// Whether its keepalive timer runs. The timer of unacknowledged data hides that.
+    pub(crate) has_keepalive: bool,
 }
 
 fn output(command: &mut Command) -> Result<String> {

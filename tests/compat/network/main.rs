@@ -7,6 +7,7 @@ mod client;
 mod deployment;
 mod exits;
 mod hosts;
+mod idle;
 mod outages;
 #[path = "../tests/compat/released.rs"]
 mod released;
@@ -79,7 +80,7 @@ fn main() -> ExitCode {
     };
     let is_full = env::var_os("TAIRLOCK_FULL").is_some_and(|it| !it.is_empty());
     let mut suite = Suite { program, is_full, trials: Vec::new() };
-    for add in [stalls::add, outages::add, starts::add, exits::add, safety::add] {
+    for add in [idle::add, stalls::add, outages::add, starts::add, exits::add, safety::add] {
         add(&mut suite);
     }
     let mut arguments = Arguments::from_args();
