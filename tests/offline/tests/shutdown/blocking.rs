@@ -15,7 +15,7 @@ fn export<T>(client: &Client, body: impl FnOnce(Lease) -> T) -> Result<T, Error>
 }
 
 /// Begins a shutdown on another thread, and returns when it has ended the terms of leaders.
-fn begin_shutdown(client: &Client) -> thread::JoinHandle<bool> {
+pub(crate) fn begin_shutdown(client: &Client) -> thread::JoinHandle<bool> {
     let (term, client) = (client.election("witness").campaign().unwrap(), client.clone());
     let shutdown = thread::spawn(move || client.shutdown(secs(600)));
     assert_eq!(term.wait_lost(secs(1)), Some(LossReason::Closed));

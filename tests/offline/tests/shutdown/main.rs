@@ -5,6 +5,7 @@
 mod asynchronous;
 mod blocking;
 mod on_cancel;
+mod stacked;
 
 use std::{fmt::Debug, time::Duration};
 

@@ -1,0 +1,116 @@
+//! A shutdown refuses a call that waits for its lock, in each order of attributes that compiles.
+#![expect(deprecated, reason = "a lock below an update draws a warning, but programs have it")]
+
+use std::thread;
+
+use tairlock::{Error, OnceStatus};
+
+use crate::{assert_refused, secs};
+
+/// Puts the attributes that the words name above a function. The first word is the lowest.
+macro_rules! stack {
+    ($tairlock:ident, $client:ident, [], $($function:tt)*) => { $($function)* };
+    ($tairlock:ident, $client:ident, [lock $($rest:ident)*], $($function:tt)*) => {
+        stack!($tairlock, $client, [$($rest)*],
+            #[$tairlock::distributed_lock(key = "job", wait = "1h", using = $client)]
+            $($function)*);
+    };
+    ($tairlock:ident, $client:ident, [once $($rest:ident)*], $($function:tt)*) => {
+        stack!($tairlock, $client, [$($rest)*],
+            #[$tairlock::run_once(key = "run", using = $client)]
+            $($function)*);
+    };
+    ($tairlock:ident, $client:ident, [update $($rest:ident)*], $($function:tt)*) => {
+        stack!($tairlock, $client, [$($rest)*],
+            #[$tairlock::optimistic_retry(key = "count", default = 0, using = $client)]
+            $($function)*);
+    };
+}
+
+macro_rules! orders {
+    ($($name:ident: $order:tt $($value:ident)?;)*) => {$(
+        mod $name {
+            use super::*;
+
+            stack!(tairlock, client, $order,
+                async fn job(
+                    $(#[value] $value: &mut u32,)?
+                    client: tairlock::Client,
+                ) -> Result<(), Error> {
+                    $(*$value += 1;)?
+                    tokio::time::sleep(secs(2)).await;
+                    client.lock("nested").acquire().await.map(drop)
+                }
+            );
+
+            stack!(tairlock_sync, client, $order,
+                fn blocking_job(
+                    $(#[value] $value: &mut u32,)?
+                    client: &tairlock_sync::Client,
+                ) -> Result<(), Error> {
+                    $(*$value += 1;)?
+                    Ok(())
+                }
+            );
+
+            #[tokio::test(start_paused = true)]
+            async fn async_waiter_is_refused() {
+                assert_async_waiter_is_refused(job).await;
+            }
+
+            #[tokio::test(start_paused = true)]
+            async fn begun_body_gets_its_nested_lock() {
+                let store = tairlock::testing::TestStore::with_tokio_time();
+                let running = tokio::spawn(job(store.client()));
+                tokio::time::sleep(secs(1)).await;
+                assert!(store.client().shutdown(secs(60)).await);
+                running.await.unwrap().unwrap();
+            }
+
+            #[test]
+            fn blocking_waiter_is_refused() {
+                assert_blocking_waiter_is_refused(blocking_job);
+            }
+        }
+    )*};
+}
+
+orders! {
+    lock_below_once: [lock once];
+    once_below_lock: [once lock];
+    lock_below_update: [lock update] count;
+    update_below_lock: [update lock] count;
+    lock_below_update_below_once: [lock update once] count;
+    update_below_lock_below_once: [update lock once] count;
+    update_below_once_below_lock: [update once lock] count;
+}
+
+async fn assert_async_waiter_is_refused<F>(job: fn(tairlock::Client) -> F)
+where
+    F: Future<Output = Result<(), Error>> + Send + 'static,
+{
+    let store = tairlock::testing::TestStore::with_tokio_time();
+    let _holder = store.hold("job");
+    let waiting = tokio::spawn(job(store.client()));
+    store.wait_for_waiter("job").await;
+    assert!(store.client().shutdown(secs(60)).await);
+    assert_refused(waiting.await.unwrap());
+    let status = store.machine("next").once::<()>("run").status().await.unwrap();
+    assert!(matches!(status, OnceStatus::Missing), "{status:?}");
+}
+
+fn assert_blocking_waiter_is_refused(job: fn(&tairlock_sync::Client) -> Result<(), Error>) {
+    let store = tairlock_sync::testing::TestStore::new();
+    let client = store.client();
+    let holder = client.lock("job").acquire().unwrap();
+    thread::scope(|scope| {
+        let waiting = scope.spawn(|| job(&client));
+        store.wait_for_waiter("job");
+        let shutdown = crate::blocking::begin_shutdown(&client);
+        drop(holder);
+        assert_refused(waiting.join().unwrap());
+        assert!(shutdown.join().unwrap());
+    });
+    let status = store.machine("next").once::<()>("run").status().unwrap();
+    assert!(matches!(status, OnceStatus::Missing), "{status:?}");
+}
