@@ -179,6 +179,18 @@ fn only_tryagain_shows_a_moving_slot() {
 }
 
 #[test]
+fn tryagain_behind_err_shows_a_moving_slot() {
+    assert!(BackendError::from_server("ERR", "TRYAGAIN during rehashing").is_try_again());
+}
+
+#[test]
+fn noauth_behind_err_asks_for_a_password() {
+    let error = BackendError::from_server("ERR", "NOAUTH Authentication required.");
+    assert_eq!(error.to_string(), format!("ERR NOAUTH Authentication required; {PASSWORD_REMEDY}"));
+    assert!(error.login_failure == Some(LoginFailure::Missing));
+}
+
+#[test]
 fn errors_are_equal_by_kind_and_ambiguity() {
     let error = BackendError::new(BackendErrorKind::Timeout, "a");
     assert_eq!(error, BackendError::new(BackendErrorKind::Timeout, "b"));
