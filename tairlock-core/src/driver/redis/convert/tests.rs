@@ -118,3 +118,11 @@ fn two_databases_of_one_server_are_not_distinct() {
     let duplicate = ConfigError::DuplicateServer { place: "a:6379".to_owned() };
     assert_eq!(check_distinct(&clients), Err(duplicate));
 }
+
+#[test]
+fn echo_of_a_password_with_a_uuid_is_withheld() {
+    let password = "id-6f1c0b52-3c1e-4c0a-9a53-0d7e5b8f2a11:s3cret";
+    let echo = BackendError::from_server("ERR", &format!("cannot run AUTH {password}"));
+    let text = without_echo(echo, password).to_string();
+    assert!(!text.contains("s3cret"), "{text}");
+}
