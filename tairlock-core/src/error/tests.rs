@@ -102,3 +102,14 @@ fn root_cause_of_a_conflict_is_a_conflict() {
     let root = root.downcast_ref::<Error>().unwrap();
     assert!(root.is_conflict() && root.key().is_none(), "{root}");
 }
+
+#[test]
+fn missing_or_unreadable_authorities_get_their_remedies() {
+    for (cause, remedy) in [
+        ("a:1: invalid peer certificate: UnknownIssuer", "`ca-certificates`"),
+        ("a:1: failed to read PEM from file: denied at 'ca-certificates.crt'", "`SSL_CERT_FILE`"),
+    ] {
+        let text = failed(Operation::Connect, Unreachable, cause).to_string();
+        assert!(text.contains(remedy), "{text}");
+    }
+}
