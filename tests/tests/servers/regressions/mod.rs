@@ -22,6 +22,8 @@ mod places_lost_without_publish;
 mod renewal_overwrites_another_key;
 mod resize_undone_by_late_release;
 mod script_never_sent;
+#[cfg(all(feature = "tls", feature = "tokio"))]
+mod silent_port_gets_no_remedy;
 mod update_lost_after_failover;
 mod update_starved_by_nearer_client;
 mod value_of_another_kind_blames_command_set;
