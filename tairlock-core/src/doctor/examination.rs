@@ -2,7 +2,7 @@
 
 use super::{
     Diagnosis, Finding, NOT_EXAMINED, Report, Served, access, addresses, capabilities, clock,
-    eviction, memory, persistence, replication, settings,
+    connections, eviction, memory, persistence, replication, settings,
 };
 use crate::{BackendError, Confirm, proto::Quorum};
 
@@ -89,6 +89,7 @@ pub(super) fn findings(diagnosis: &Diagnosis) -> Vec<Finding> {
     let mut findings = Vec::new();
     eviction::examine(diagnosis, &mut findings);
     memory::examine(diagnosis, &mut findings);
+    connections::examine(diagnosis, &mut findings);
     persistence::examine(diagnosis, &mut findings);
     replication::examine(diagnosis, &mut findings);
     addresses::examine(diagnosis, &mut findings);

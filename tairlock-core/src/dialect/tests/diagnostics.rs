@@ -129,3 +129,22 @@ fn listing_reads_256_bytes_of_a_value_and_reports_a_refusal() {
 fn time_of_envoy_is_ignored() {
     assert_eq!(facts(&[("TIME", word("7", &[bytes("7000900")]))]).clock, None);
 }
+
+#[test]
+fn server_more_than_half_full_of_connections_gets_a_notice() {
+    for (info, count) in [
+        ("connected_clients:26\r\nmaxclients:50\r\n", 1),
+        ("connected_clients:25\r\nmaxclients:50\r\n", 0),
+        ("connected_clients:26\r\nmaxclients:0\r\n", 0),
+        ("connected_clients:26\r\n", 0),
+        ("maxclients:50\r\n", 0),
+    ] {
+        let diagnosis = diagnosis(&[("INFO", bytes(info))]);
+        let report = Examination::of_server("a:6379", diagnosis, None).report;
+        assert_eq!(report.about("connections").count(), count, "{info}");
+        for finding in report.about("connections") {
+            assert_eq!(finding.severity, Severity::Notice);
+            assert!(["maxclients", "tcp-keepalive"].iter().all(|it| finding.remedy.contains(it)));
+        }
+    }
+}

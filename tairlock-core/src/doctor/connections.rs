@@ -1,0 +1,18 @@
+//! The finding on connections: whether the server has room for all clients to reconnect.
+
+use super::{Diagnosis, Finding};
+
+pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
+    let Some(limit) = diagnosis.max_clients.filter(|limit| *limit > 0) else { return };
+    let used = diagnosis.connected_clients;
+    // After a silent outage, each connection can count twice: the dead one, and its replacement.
+    if used > limit / 2 {
+        let reason = format!(
+            "{used} of {limit} connections are in use; after an outage, dead connections can \
+             fill the server, and lock clients out for minutes"
+        );
+        let remedy = "raise `maxclients` to twice the connections in use, or set \
+                      `tcp-keepalive 15`, which ends dead connections sooner";
+        findings.push(Finding::notice("connections", reason, remedy));
+    }
+}
