@@ -2,7 +2,10 @@
 
 use std::{sync::Once, time::Duration};
 
-use tairlock_core::time::grammar::{self, ParsedTime, TimeError, UNIT_NAMES};
+use tairlock_core::{
+    driver::redis::deployment::timeout_doubt,
+    time::grammar::{self, ParsedTime, TimeError, UNIT_NAMES},
+};
 
 use crate::output::report;
 
@@ -11,11 +14,20 @@ pub(crate) const FOREVER: Duration = Duration::from_secs(100 * 31_557_600);
 
 /// Parses a time, and warns of one that was probably meant otherwise.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
+    parse(text, None)
+}
+
+/// As [`duration`], and also warns of a number that looks like milliseconds.
+pub(super) fn timeout(text: &str) -> Result<Duration, String> {
+    parse(text, timeout_doubt(text))
+}
+
+fn parse(text: &str, own_doubt: Option<&str>) -> Result<Duration, String> {
     // The arguments are parsed again to print a usage error.
     static WARNED: Once = Once::new();
     let cause = match grammar::parse(text) {
         Ok(ParsedTime { time, doubt }) => {
-            if let Some(doubt) = doubt {
+            if let Some(doubt) = doubt.or(own_doubt) {
                 let read = humantime::format_duration(time);
                 WARNED.call_once(|| report(&format!("\"{text}\" is read as {read}: {doubt}")));
             }

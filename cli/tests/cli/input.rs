@@ -40,6 +40,15 @@ fn doubtful_time_in_a_variable_is_explained_once() {
 }
 
 #[test]
+fn long_timeout_without_a_unit_is_explained_once() {
+    let (_server, cli) = server();
+    let mut command = Command::new("env");
+    let ran = cli.output_of(command.args(["TAIRLOCK_TIMEOUT=500", TAIRLOCK, "run", "job", "true"]));
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    assert_eq!(ran.stderr.matches("without a unit means seconds").count(), 1, "{ran:?}");
+}
+
+#[test]
 fn messages_name_flags() {
     let (_server, cli) = server();
     let _holder = cli.hold(&["busy"]);

@@ -15,16 +15,23 @@ pub fn doubt_warnings(
         let value = lookup(name.clone())?.into_string().ok()?;
         let value = unquoted(&value);
         if *setting != "confirm" {
-            return describe(&name, value);
+            return describe(&name, value, timeout_doubt(value).filter(|_| *setting == "timeout"));
         }
         // `parse_confirm` ignores the case of letters, so an `M` is a minute there.
         let grace = value.splitn(3, [':', ',']).nth(2)?.to_ascii_lowercase();
-        describe(&format!("the grace period in {name}"), &grace)
+        describe(&format!("the grace period in {name}"), &grace, None)
     };
     settings.iter().filter_map(warning).collect()
 }
 
-fn describe(name: &str, text: &str) -> Option<String> {
+/// Returns the doubt about a timeout that looks like the milliseconds which other clients take.
+#[must_use]
+pub fn timeout_doubt(text: &str) -> Option<&'static str> {
+    let is_long = text.trim().parse::<u64>().is_ok_and(|seconds| seconds >= 100);
+    is_long.then_some("a number without a unit means seconds; add `ms` or `s`")
+}
+
+fn describe(name: &str, text: &str, own_doubt: Option<&str>) -> Option<String> {
     let parsed = grammar::parse(text).ok()?;
-    Some(format!("{name} is read as {:?}: {}", parsed.time, parsed.doubt?))
+    Some(format!("{name} is read as {:?}: {}", parsed.time, parsed.doubt.or(own_doubt)?))
 }

@@ -11,7 +11,7 @@ mod settings;
 mod tests;
 mod url;
 
-pub use doubts::doubt_warnings;
+pub use doubts::{doubt_warnings, timeout_doubt};
 pub use environment::{
     Environment, is_on, parse_confirm, read_command_set, read_confirm, read_ttl,
     warn_of_ignored_variables,
