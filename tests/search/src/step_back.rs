@@ -6,19 +6,14 @@ use crate::{
     trouble::Kind,
 };
 
-/// The fixed seeds that chance has made worse than with 0.1.8. On 40 other random streams, the
-/// scenario of each serves as many calls as with 0.1.8. The next baseline empties the list.
-///
-/// - 370 and 439: a quorum of small servers is overloaded by a burst. With either version, the order
-///   of its timeouts decides whether it serves more than a tenth of the calls afterwards.
-/// - 419: a replica acknowledges the history's update 1 ms after the write. That reorders the
-///   callers that wait through a failover, and one of them reaches the end of its wait.
-const WORSE_BY_CHANCE: [u64; 3] = [370, 419, 439];
+/// The fixed seeds that chance has made worse than the baseline. On 40 other random streams, the
+/// scenario of each must serve as many calls as before. The next baseline empties the list.
+const WORSE_BY_CHANCE: &[u64] = &[];
 
 /// A difference between the findings of two revisions for one seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Change {
-    /// It has become clean, or an overloaded server serves calls again.
+    /// It has become clean or needs no exception any more, or an overloaded server serves calls again.
     Better,
     StepBack,
     /// The same two with a small server or slow replies. There the timing of a single reply decides whether a call fails, so
@@ -29,18 +24,27 @@ pub enum Change {
 
 impl Change {
     pub fn between(scenario: &Scenario, before: &Finding, now: &Finding) -> Option<Self> {
+        Self::excusing(WORSE_BY_CHANCE, scenario, before, now)
+    }
+
+    /// Returns the change if the `listed` seeds are known to be worse by chance.
+    pub fn excusing(
+        listed: &[u64],
+        scenario: &Scenario,
+        before: &Finding,
+        now: &Finding,
+    ) -> Option<Self> {
         let is_at_a_limit = scenario.has_small_server() || scenario.has_slow_replies();
-        Some(if is_worse(before, now) {
-            if is_at_a_limit { Self::BetterAtALimit } else { Self::Better }
-        } else if !is_worse(now, before) {
-            return None;
-        } else if WORSE_BY_CHANCE.contains(&scenario.seed)
-            || (is_at_a_limit || is_narrow_timeout(scenario, now)) && !has_collapsed(now, before)
-        {
-            Self::WorseAtALimit
+        let may_be_chance =
+            is_at_a_limit || is_narrow_timeout(scenario, now) || listed.contains(&scenario.seed);
+        if is_worse(now, before) {
+            let is_excused = may_be_chance && !has_collapsed(now, before);
+            Some(if is_excused { Self::WorseAtALimit } else { Self::StepBack })
+        } else if is_worse(before, now) {
+            Some(if is_at_a_limit { Self::BetterAtALimit } else { Self::Better })
         } else {
-            Self::StepBack
-        })
+            None
+        }
     }
 }
 
@@ -56,7 +60,9 @@ fn is_narrow_timeout(scenario: &Scenario, finding: &Finding) -> bool {
 }
 
 fn is_worse(this: &Finding, other: &Finding) -> bool {
-    other.verdict == Verdict::Clean && this.verdict != Verdict::Clean || has_collapsed(this, other)
+    other.verdict == Verdict::Clean && this.verdict != Verdict::Clean
+        || other.verdict == Verdict::Recovered && this.verdict.is_excused()
+        || has_collapsed(this, other)
 }
 
 /// Returns whether `this` ends with next to nothing where `other` serves calls.

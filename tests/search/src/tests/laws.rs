@@ -66,3 +66,29 @@ fn stall_as_long_as_the_timeout_excuses_only_that_timeout() {
         assert_eq!(Change::between(&scenario, &clean, &failed), Some(change), "{stall}: {error}");
     }
 }
+
+fn finding(verdict: Verdict, served: usize) -> Finding {
+    let served = (served, 100);
+    Finding { seed: 0, verdict, served, served_later: served, evidence: String::new() }
+}
+
+#[test]
+fn seed_that_newly_needs_an_exception_is_a_step_back() {
+    let recovered = finding(Verdict::Recovered, 100);
+    for verdict in [Verdict::NotCarried, Verdict::LostRelease, Verdict::RetriedUpdates] {
+        let excused = finding(verdict, 100);
+        let change = |before, now| Change::between(&Scenario::calm(0), before, now);
+        assert_eq!(change(&recovered, &excused), Some(Change::StepBack), "{verdict:?}");
+        assert_eq!(change(&excused, &recovered), Some(Change::Better), "{verdict:?}");
+        assert_eq!(change(&excused, &excused), None, "{verdict:?}");
+    }
+}
+
+#[test]
+fn listed_seed_is_not_excused_for_a_collapse() {
+    let clean = finding(Verdict::Clean, 100);
+    for (served, change) in [(10, Change::WorseAtALimit), (9, Change::StepBack)] {
+        let now = finding(Verdict::SmallServer, served);
+        assert_eq!(Change::excusing(&[0], &Scenario::calm(0), &clean, &now), Some(change));
+    }
+}
