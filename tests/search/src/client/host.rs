@@ -4,6 +4,7 @@ use std::{
     io,
     net::TcpListener,
     sync::{Arc, LazyLock, Mutex},
+    time::Duration,
 };
 
 use redis::RedisResult;
@@ -25,7 +26,7 @@ use super::{
     cable::Cable,
     connections::{Multiplexed, Pools},
 };
-use crate::servers::with;
+use crate::{ms, servers::with};
 
 /// To explain a closed connection, the core opens a real socket beside its `Network`. So the addresses are this program's own.
 static LISTENERS: LazyLock<[TcpListener; 5]> =
@@ -35,8 +36,20 @@ pub fn addresses() -> impl Iterator<Item = String> {
     LISTENERS.iter().map(|it| it.local_addr().expect("an address").to_string())
 }
 
+/// What runs the calls and the timers of a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Runtime {
+    /// Tasks, with exact timers.
+    Exact,
+    /// Tasks whose timers fire at the next tick of 1 ms, as those of tokio do.
+    Ticking { phase: Duration },
+    /// Blocking callers, which send their requests themselves.
+    Threads,
+}
+
 #[derive(Clone, Debug)]
 pub struct Host {
+    runtime: Runtime,
     setup: Setup,
     random: Arc<Mutex<Random>>,
     grants: Arc<Grants>,
@@ -44,7 +57,12 @@ pub struct Host {
 
 impl Host {
     pub fn new(setup: Setup, seed: u64) -> Self {
-        Self { setup, random: Arc::new(Mutex::new(Random::new(seed))), grants: Arc::default() }
+        let random = Arc::new(Mutex::new(Random::new(seed)));
+        Self { runtime: Runtime::Exact, setup, random, grants: Arc::default() }
+    }
+
+    pub fn on(self, runtime: Runtime) -> Self {
+        Self { runtime, ..self }
     }
 }
 
@@ -54,7 +72,11 @@ impl SimulatedClock for Host {
     }
 
     fn sleep_until(&self, at: Timestamp) -> Sleep {
-        Box::pin(sleep_until(Drift::default().when(at)))
+        let at = Drift::default().when(at);
+        Box::pin(sleep_until(match self.runtime {
+            Runtime::Ticking { phase } => ms((at + phase).as_millis() as u64 + 1) - phase,
+            Runtime::Exact | Runtime::Threads => at,
+        }))
     }
 
     fn random(&self) -> u128 {
@@ -69,7 +91,7 @@ impl SimulatedClock for Host {
 
 impl Io for Host {
     fn may_block(&self) -> bool {
-        false
+        self.runtime == Runtime::Threads
     }
 
     fn now(&self) -> Timestamp {

@@ -1,0 +1,134 @@
+//! [`Load`]: a fleet of clients, and the updates that they make.
+
+use std::time::Duration;
+
+use tairlock_core::value::DEFAULT_ATTEMPTS;
+
+use crate::ms;
+
+pub const fn us(micros: u64) -> Duration {
+    Duration::from_micros(micros)
+}
+
+/// When a client's calls begin.
+#[derive(Clone, Copy, Debug)]
+pub enum Arrivals {
+    /// At random, this many times a second, whatever has become of earlier calls.
+    Random(f64),
+    /// Each task calls again when its call has ended, after a random pause of up to `think`.
+    Loop { tasks: usize, think: Duration },
+}
+
+/// The part that one client plays in a load.
+#[derive(Clone, Copy, Debug)]
+pub struct Role {
+    pub arrivals: Arrivals,
+    pub round_trip: Duration,
+    /// The mean time of a body.
+    pub body: Duration,
+    pub max_attempts: u32,
+}
+
+/// The way in which a call adds one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subject {
+    /// `#[optimistic_retry]` on one value.
+    Update,
+    /// The attribute on the shared value and on one of the client's own.
+    MultiKey,
+    /// The attribute with `guard`, under a lock of the client's own.
+    Guarded,
+    /// `EXGET`, and then `EXCAS` until it succeeds.
+    Bare,
+}
+
+/// What a load's p99 must reach, beyond the limits that hold for every load.
+#[derive(Clone, Copy, Debug)]
+pub enum Target {
+    /// At most 1.5 times the bare loop's.
+    NearBare,
+    AtMost(Duration),
+}
+
+#[derive(Clone, Debug)]
+pub struct Load {
+    pub roles: Vec<Role>,
+    pub subject: Subject,
+    /// The number of values, whose popularity follows Zipf's law.
+    pub values: usize,
+    pub may_claim: bool,
+    pub is_blocking: bool,
+    /// The number of further calls in the first 200 ms.
+    pub burst: u32,
+    /// The time for which calls begin.
+    pub lasts: Duration,
+    /// The time from which calls count for the percentiles.
+    pub timed_from: Duration,
+    /// Whether exactly two updates fit into a slice. Half of the calls then wait for their slice, so
+    /// a single call decides whether the median is a round trip or that wait, and it is not judged.
+    pub has_split_median: bool,
+    pub target: Option<Target>,
+}
+
+impl Load {
+    /// Returns a load of `rate` random arrivals a second, over all clients.
+    pub fn random(clients: usize, rate: u32) -> Self {
+        let arrivals = Arrivals::Random(f64::from(rate) / clients as f64);
+        // A light load needs more time for enough calls beyond its p99.
+        Self::new(clients, arrivals).lasting((ms(2_000_000) / rate).max(ms(3_000)))
+    }
+
+    pub fn looping(clients: usize, tasks: usize, think: Duration) -> Self {
+        Self::new(clients, Arrivals::Loop { tasks, think })
+    }
+
+    fn new(clients: usize, arrivals: Arrivals) -> Self {
+        let role = Role {
+            arrivals,
+            round_trip: us(700),
+            body: Duration::ZERO,
+            max_attempts: DEFAULT_ATTEMPTS,
+        };
+        Self {
+            roles: vec![role; clients],
+            subject: Subject::Update,
+            values: 1,
+            may_claim: true,
+            is_blocking: false,
+            burst: 0,
+            lasts: ms(3_000),
+            timed_from: Duration::ZERO,
+            has_split_median: false,
+            target: None,
+        }
+    }
+
+    pub fn round_trip(mut self, time: Duration) -> Self {
+        self.roles.iter_mut().for_each(|role| role.round_trip = time);
+        self
+    }
+
+    pub fn body(mut self, time: Duration) -> Self {
+        self.roles.iter_mut().for_each(|role| role.body = time);
+        self
+    }
+
+    pub fn max_attempts(mut self, count: u32) -> Self {
+        self.roles.iter_mut().for_each(|role| role.max_attempts = count);
+        self
+    }
+
+    /// Changes the role of one client.
+    pub fn but_one(mut self, change: impl FnOnce(&mut Role)) -> Self {
+        change(&mut self.roles[0]);
+        self
+    }
+
+    pub fn lasting(self, lasts: Duration) -> Self {
+        Self { lasts, ..self }
+    }
+
+    pub fn target(self, target: Target) -> Self {
+        Self { target: Some(target), ..self }
+    }
+}

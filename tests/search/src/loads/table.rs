@@ -1,0 +1,90 @@
+//! The loads. A name gives the number of clients, and their updates a second or their loops.
+
+use std::time::Duration;
+
+use super::load::{Arrivals, Load, Role, Subject, Target, us};
+use crate::ms;
+
+pub fn loads() -> Vec<(String, Load)> {
+    let plain = plain_loads();
+    let mut all: Vec<_> = plain.iter().map(|(name, it)| (name.to_string(), it.clone())).collect();
+    let mut vary = |how: &str, names: &[&str], change: &dyn Fn(Load) -> Load| {
+        for name in names {
+            let (_, load) = plain.iter().find(|(it, _)| it == name).expect("a plain load");
+            all.push((format!("{name}, {how}"), change(load.clone())));
+        }
+    };
+    let everyday = ["4 at 500", "4 at 150, body 2 ms", "32 at 800", "4 at 2000", "4 loop"];
+    let uneven = ["4 at 2000, one 2.2 ms away", "4 loop, one 5.2 ms away"];
+    let both = [&everyday[..], &uneven].concat();
+    vary("blocking", &both, &|it| Load { is_blocking: true, ..it });
+    vary("5 attempts", &both, &|it| Load { target: None, ..it.max_attempts(5) });
+    vary("10 attempts", &both, &|it| Load { target: None, ..it.max_attempts(10) });
+    let frugal = |role: &mut Role| role.max_attempts = 10;
+    vary("one has 10 attempts", &both, &|it| Load { target: None, ..it.but_one(frugal) });
+    vary("from 2 s on", &["4 at 500, burst", "32 at 300, burst"], &|it| Load {
+        timed_from: ms(2_000),
+        ..it.lasting(ms(5_000)).target(Target::AtMost(ms(7)))
+    });
+    vary("no claims", &both, &|it| Load { may_claim: false, target: None, ..it });
+    let unshared = ["4 at 500", "32 at 800", "32 at 1200", "64 loop, think 2 ms"];
+    vary("multi-key", &unshared, &|it| Load { subject: Subject::MultiKey, target: None, ..it });
+    vary("guarded", &unshared[..1], &|it| Load { subject: Subject::Guarded, target: None, ..it });
+    all
+}
+
+fn plain_loads() -> Vec<(&'static str, Load)> {
+    let random = Load::random;
+    let nonstop = |clients| Load::looping(clients, 1, Duration::ZERO);
+    let away = |micros| move |role: &mut Role| role.round_trip = us(micros);
+    let slow = |millis| move |role: &mut Role| role.body = ms(millis);
+    let rare = |role: &mut Role| role.arrivals = Arrivals::Random(0.5);
+    let long = ms(20_000);
+    vec![
+        ("4 at 500", random(4, 500).target(Target::NearBare)),
+        ("4 at 3000, Zipf", Load { values: 1_000, ..random(4, 3_000) }.target(Target::NearBare)),
+        ("4 at 150, body 2 ms", random(4, 150).body(ms(2)).target(Target::NearBare)),
+        ("32 at 800", random(32, 800).target(Target::AtMost(ms(20)))),
+        ("4 at 2000", random(4, 2_000).target(Target::AtMost(ms(100)))),
+        ("1 at 500", random(1, 500)),
+        ("2 at 1000", random(2, 1_000)),
+        ("2 at 6000", random(2, 6_000)),
+        ("4 at 8000", random(4, 8_000)),
+        ("16 at 2000", random(16, 2_000)),
+        ("32 at 1200", random(32, 1_200)),
+        ("32 at 4000", random(32, 4_000)),
+        ("200 at 800", random(200, 800)),
+        ("200 at 1500", random(200, 1_500)),
+        ("4 at 300, body 2 ms", random(4, 300).body(ms(2))),
+        ("4 at 8, body 50 ms", random(4, 8).body(ms(50))),
+        ("4 at 2000, 0.2 ms away", random(4, 2_000).round_trip(us(200))),
+        ("32 at 4000, 0.2 ms away", random(32, 4_000).round_trip(us(200))),
+        ("4 at 200, 2 ms away", random(4, 200).round_trip(ms(2))),
+        ("16 at 700, 2 ms away", random(16, 700).round_trip(ms(2))),
+        ("4 at 12, 30 ms away", random(4, 12).round_trip(ms(30))),
+        ("4 at 200, 30 ms away", random(4, 200).round_trip(ms(30)).lasting(long)),
+        ("16 at 30, 30 ms away", random(16, 30).round_trip(ms(30))),
+        ("4 at 2000, one 2.2 ms away", random(4, 2_000).but_one(away(2_200))),
+        ("4 at 500, one 5.2 ms away", random(4, 500).but_one(away(5_200))),
+        ("4 at 500, one 30 ms away", random(4, 500).but_one(away(30_000)).lasting(long)),
+        (
+            "4 at 500, one body 300 ms",
+            random(4, 500).but_one(slow(300)).but_one(rare).lasting(long),
+        ),
+        ("4 at 500, burst", Load { burst: 2_000, ..random(4, 500) }),
+        ("32 at 300, burst", Load { burst: 1_000, ..random(32, 300) }),
+        ("1 loop", nonstop(1).round_trip(us(200))),
+        ("2 loop", nonstop(2)),
+        ("4 loop", nonstop(4)),
+        ("8 loop, 8 tasks", Load::looping(8, 8, Duration::ZERO).round_trip(us(200))),
+        ("64 loop", nonstop(64).round_trip(us(200))),
+        ("200 loop", nonstop(200).round_trip(us(200))),
+        ("8 loop, think 2 ms", Load::looping(8, 1, ms(2))),
+        ("64 loop, think 2 ms", Load::looping(64, 1, ms(2))),
+        ("8 loop, 2 ms away", Load { has_split_median: true, ..nonstop(8).round_trip(ms(2)) }),
+        ("4 loop, 30 ms away", nonstop(4).round_trip(ms(30)).lasting(long)),
+        ("4 loop, one 5.2 ms away", nonstop(4).but_one(away(5_200))),
+        ("4 loop, one body 50 ms", nonstop(4).but_one(slow(50)).lasting(long / 2)),
+        ("4 loop, one body 300 ms", nonstop(4).but_one(slow(300)).lasting(long)),
+    ]
+}
