@@ -4,53 +4,33 @@ use std::time::Duration;
 
 use crate::{ConfigError, Error, Key, proto::Backoff, time::Timestamp};
 
-/// The policy of pauses after conflicts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ConflictBackoff {
-    /// The interval of pauses: every `every`-th conflict is followed by one.
-    pub every: u32,
-    /// The upper bound of the first pause.
-    pub first: Duration,
-    /// The largest upper bound; the bound doubles up to it.
-    pub longest: Duration,
-}
-
-impl ConflictBackoff {
-    /// The policy of updates, found by measurement (`bench/scenarios/benches/updates.rs`).
-    pub const DEFAULT: Self =
-        Self { every: 2, first: Duration::from_millis(24), longest: Duration::from_millis(48) };
-}
-
-impl Default for ConflictBackoff {
-    fn default() -> Self {
-        Self::DEFAULT
-    }
-}
+/// The upper bounds of the first pause and of the later ones.
+const FIRST_PAUSE: Duration = Duration::from_millis(24);
+pub(super) const LONGEST_PAUSE: Duration = Duration::from_millis(48);
 
 /// The pauses between the attempts of one update.
 ///
-/// By default, no pause follows a first conflict: its reply carried the current value, which a pause would make stale.
-/// A client that pauses then would lose to every client that does not. A pause with jitter follows every
-/// `every`-th conflict, drawn between zero and a bound that doubles.
+/// A pause of a random length follows every second conflict. The reply to a conflict carries the
+/// current value, so a client that paused after each one would lose to every client that does not.
 #[derive(Clone, Debug)]
-pub struct ConflictPauses {
+pub(super) struct ConflictPauses {
     jitter: Backoff,
-    every: u32,
     conflicts: u32,
 }
 
 impl ConflictPauses {
     /// Creates the pauses from a seed, because a run must replay.
-    #[must_use]
-    pub const fn new(backoff: ConflictBackoff, seed: u64) -> Self {
-        let jitter = Backoff::new(seed, Duration::ZERO, backoff.first, backoff.longest);
-        Self { jitter, every: backoff.every, conflicts: 0 }
+    pub(super) const fn new(seed: u64) -> Self {
+        Self {
+            jitter: Backoff::new(seed, Duration::ZERO, FIRST_PAUSE, LONGEST_PAUSE),
+            conflicts: 0,
+        }
     }
 
     /// Returns the pause after one more conflict.
-    pub fn after_conflict(&mut self) -> Duration {
+    pub(super) fn after_conflict(&mut self) -> Duration {
         self.conflicts += 1;
-        if self.conflicts.is_multiple_of(self.every) {
+        if self.conflicts.is_multiple_of(2) {
             self.jitter.next().unwrap_or_default()
         } else {
             Duration::ZERO
@@ -85,7 +65,7 @@ impl RetryBudget {
         if timeout.is_zero() {
             return Err(ConfigError::ZeroTimeout { what: "update" });
         }
-        let pauses = ConflictPauses::new(ConflictBackoff::DEFAULT, seed);
+        let pauses = ConflictPauses::new(seed);
         Ok(Self { pauses, attempts, conflicts: 0, began: now, deadline: now + timeout })
     }
 

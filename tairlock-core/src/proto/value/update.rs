@@ -22,7 +22,7 @@ pub(crate) use self::queue::TURN;
 use self::{
     commit::Commit,
     freshness::Arrival,
-    group::{Caller, GroupOutcome, Terms},
+    group::{Attempts, Caller, GroupOutcome, Terms},
     queue::{Appointment, UpdateQueue, WorkingBytes},
     requests::is_final,
 };
@@ -54,9 +54,7 @@ struct Progress {
     /// `None` before the first poll.
     caller: Option<Caller>,
     terms: Terms,
-    max_attempts: u32,
-    /// The number of copies that the caller was given, whatever became of its changes.
-    attempts: u32,
+    attempts: Attempts,
     began: Timestamp,
     deadline: Timestamp,
     random: SplitMix64,
@@ -129,8 +127,7 @@ impl Update {
             options,
             caller: None,
             terms: Terms::new(request, options.runtime),
-            max_attempts: request.attempts,
-            attempts: 0,
+            attempts: Attempts { used: 0, max: request.attempts },
             began: now,
             deadline: now + request.timeout,
             random: SplitMix64(seed).fork(),
@@ -145,7 +142,7 @@ impl Update {
     /// Requires replicas to acknowledge the result. It must be called before the first poll.
     #[must_use]
     pub(crate) fn confirmed(mut self, confirm: Option<WriteConfirm>) -> Self {
-        self.progress.terms.confirm = confirm.map(|it| it.of_update(self.progress.max_attempts));
+        self.progress.terms.confirm = confirm.map(|it| it.of_update(self.progress.attempts.max));
         self
     }
 
@@ -261,7 +258,7 @@ impl Progress {
             GroupOutcome::Committed => Some(UpdateStep::Unchanged),
             GroupOutcome::Conflict(again) if is_change => {
                 self.summary.conflicts += 1;
-                let is_last = self.attempts >= self.max_attempts || again >= self.deadline;
+                let is_last = self.attempts.left() == 0 || again >= self.deadline;
                 is_last.then(|| self.exhausted(now))
             }
             GroupOutcome::Failed(operation, error) if is_final(&error, self.deadline, now) => {
@@ -277,12 +274,12 @@ impl Progress {
     }
 
     fn exhausted(&self, now: Timestamp) -> UpdateStep {
-        UpdateStep::Exhausted { attempts: self.attempts, elapsed: now.since(self.began) }
+        UpdateStep::Exhausted { attempts: self.attempts.used, elapsed: now.since(self.began) }
     }
 
     fn join(&mut self, queue: &mut UpdateQueue, now: Timestamp) -> Caller {
         let UpdateOptions { grants, scope, .. } = self.options;
-        let arrival = Arrival { grants, has_one_attempt: self.max_attempts == 1, at: now };
+        let arrival = Arrival { grants, has_one_attempt: self.attempts.max == 1, at: now };
         // A queue of its own knows nothing from before the update began.
         let (sequence, required) = queue.join((!self.is_alone).then_some(arrival));
         let (terms, deadline) = (self.terms, self.deadline);
@@ -300,8 +297,8 @@ impl Progress {
             },
             State::Computed { generation, since, change } => {
                 let is_change = change != Change::Nothing;
-                let is_last = self.attempts >= self.max_attempts;
-                let Some(outcome) = queue.apply(caller, generation, change, is_last, waker) else {
+                let Some(outcome) = queue.apply(caller, generation, change, self.attempts, waker)
+                else {
                     if now.since(since) >= TURN {
                         // Others were faster, and would be so again.
                         self.turn = max_delay(self.terms.timeout);
@@ -361,7 +358,7 @@ impl Progress {
         if let Some(error) = queue.read_error(&caller, now) {
             return Advance::End(UpdateStep::Failed(Operation::Read, error));
         }
-        if self.attempts >= self.max_attempts {
+        if self.attempts.left() == 0 {
             // The last result was discarded, by another update of this client or by an error that concerned those ahead.
             return Advance::End(match &queue.failure {
                 Some(failure) => UpdateStep::Failed(Operation::Write, failure.error.clone()),
@@ -381,14 +378,14 @@ impl Progress {
             (self.is_alone, self.caller) = (true, None);
             return Advance::Alone(known);
         }
-        let is_last = self.attempts + 1 == self.max_attempts;
+        let is_last = self.attempts.left() == 1;
         if is_last {
             // A thread that is descheduled for a millisecond must not lose its last attempt to its own client.
             self.turn = max_delay(self.terms.timeout);
         }
         match queue.take_turn(caller, self.turn, is_last, now, waker) {
             Ok(WorkingBytes { bytes, generation }) => {
-                self.attempts += 1;
+                self.attempts.used += 1;
                 self.state = State::Computing { generation, since: now };
                 Advance::Compute(bytes)
             }

@@ -1,5 +1,8 @@
 //! [`Conflicts`]: a client's record of won and lost writes of one value, which decides on pauses and claims.
 //!
+//! The reply to a conflict has the current value, so an update retries at once while conflicts are
+//! few. In a crowd that would use up its attempts, and it pauses after every second conflict.
+//!
 //! A client that writes without a break never sees the conflicts that it causes. An update that keeps losing therefore *claims* a
 //! slice of time, in a key beside the value. Slices follow each other in the order of their claims. Frequent writers look for
 //! the key now and then, and claim slices too for as long as others do. A claim is a hint: only the version decides whether a
@@ -7,18 +10,26 @@
 
 use std::{ops::Range, time::Duration};
 
+use super::group::Attempts;
 use crate::{
-    op::Claim,
-    proto::value::pause::{ConflictBackoff, ConflictPauses},
-    time::Timestamp,
-    token::random::SplitMix64,
+    op::Claim, proto::value::pause::ConflictPauses, time::Timestamp, token::random::SplitMix64,
     value::DEFAULT_TIMEOUT,
 };
 
-/// The number of conflicts after which an update claims a slice. Ordinary races end earlier.
-const CONFLICTS_BEFORE_CLAIM: u32 = 4;
-/// The number of conflicts after which an update saves its remaining attempts for its slice.
-const CONFLICTS_BEFORE_WAIT: u32 = 32;
+/// The attempts, and the time since its first conflict, after which an update begins to pause.
+/// Ordinary races end earlier.
+const ATTEMPTS_BEFORE_PAUSE: u32 = 24;
+const TIME_BEFORE_PAUSE: Duration = Duration::from_millis(50);
+/// The time after its slice for which a client still pauses. Updates that pause also claim, so a
+/// longer time would keep a fleet pausing after its burst has ended.
+const AFTER_SLICE: Duration = Duration::from_millis(150);
+/// The number of attempts after which an update that pauses claims a slice.
+const ATTEMPTS_BEFORE_CLAIM: u32 = 4;
+/// The number of attempts after which an update saves its remaining ones for its slice.
+const ATTEMPTS_BEFORE_WAIT: u32 = 32;
+/// The attempts that count as a slice in vain. An update loses attempts behind older ones too, and
+/// may have too few left to begin with the shortest claim. Its first pause comes before this.
+const ATTEMPTS_PER_CLAIM: u32 = ATTEMPTS_BEFORE_PAUSE + 2;
 /// The number of updates without a break after which a client writes in its slices only.
 const NONSTOP_UPDATES: u32 = 4;
 /// The slice of a frequent writer. Timers are too coarse for a shorter one.
@@ -30,6 +41,9 @@ const MAX_SLICE: Duration = Duration::from_millis(900);
 /// The first and the longest time that frequent writers get to notice a claim.
 const FIRST_NOTICE: Duration = Duration::from_millis(20);
 const MAX_NOTICE: Duration = Duration::from_millis(500);
+/// The longest notice, in lengths of its slice. Writers that have seen the claim stand still for the
+/// rest of the notice.
+const NOTICE_IN_SLICES: u32 = 8;
 /// The pause after conflicts in the client's own slice: the last one may end a little late.
 const OVERLAP: Duration = Duration::from_micros(500);
 /// The time for which a conflict makes the next one likely.
@@ -37,6 +51,8 @@ const RECENT: Duration = Duration::from_millis(500);
 /// The least writes and the least time between two checks for a claim.
 const WRITES_BEFORE_CHECK: u32 = 32;
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// The writes that a skipped pause counts as. It takes a gap from slower clients, which then claim.
+const WRITES_PER_SKIP: u32 = 4;
 
 /// The record of a client's writes of one value.
 #[derive(Debug, Default)]
@@ -61,7 +77,7 @@ pub(super) struct Conflicts {
     committed_at: Timestamp,
     /// The number of updates in a row that followed a commit at once.
     prompt_updates: u32,
-    /// The number of commits since the last check, and the time of the first.
+    /// The number of writes since the last check, and the time of the first.
     streak: Option<(u32, Timestamp)>,
 }
 
@@ -85,7 +101,9 @@ impl Slice {
 #[derive(Debug)]
 struct Loser {
     sequence: u64,
-    conflicts: u32,
+    /// The time of its first conflict.
+    since: Timestamp,
+    attempts: u32,
     /// The number of slices that it has claimed.
     claims: u32,
 }
@@ -120,9 +138,8 @@ impl Conflicts {
 
     pub(super) fn on_committed(&mut self, now: Timestamp) {
         self.end_attempt(now);
-        let (writes, since) = self.streak.unwrap_or((0, now));
         (self.pauses, self.loser, self.committed_at) = (None, None, now);
-        self.streak = Some((writes.saturating_add(1), since));
+        self.count_writes(1, now);
     }
 
     /// Records a conflict of a write whose oldest update is `sequence`, and returns the pause before the next write.
@@ -131,23 +148,41 @@ impl Conflicts {
     pub(super) fn on_conflict(
         &mut self,
         sequence: u64,
+        attempts: Attempts,
         random: &mut SplitMix64,
         now: Timestamp,
     ) -> Duration {
         self.end_attempt(now);
         self.contended_until = now + RECENT;
-        let loser = self.loser.get_or_insert(Loser { sequence, conflicts: 0, claims: 0 });
-        loser.conflicts += 1;
+        let loser =
+            self.loser.get_or_insert(Loser { sequence, since: now, attempts: 0, claims: 0 });
+        loser.attempts = attempts.used;
+        // The later half of the attempts must last until a slice begins.
+        let is_ordinary_race = attempts.used < ATTEMPTS_BEFORE_PAUSE
+            && attempts.used <= attempts.max / 2
+            && now.since(loser.since) < TIME_BEFORE_PAUSE;
         let needs_slice =
-            loser.conflicts >= CONFLICTS_BEFORE_CLAIM || self.is_nonstop() && self.slice.is_some();
-        let new = || ConflictPauses::new(ConflictBackoff::DEFAULT, random.next());
-        let pause = self.pauses.get_or_insert_with(new).after_conflict();
+            attempts.used >= ATTEMPTS_BEFORE_CLAIM || self.is_nonstop() && self.slice.is_some();
+        let new = || ConflictPauses::new(random.next());
+        let mut pause = self.pauses.get_or_insert_with(new).after_conflict();
+        if !pause.is_zero() && is_ordinary_race && !self.must_give_way(now) {
+            pause = Duration::ZERO;
+            self.count_writes(WRITES_PER_SKIP, now);
+        }
         if pause.is_zero() {
             self.fresh_since = Some(now);
         } else if needs_slice && !self.is_claim_refused {
             self.deferred_pause = Some(pause);
         }
         pause
+    }
+
+    /// Returns whether retries without a pause would starve another client.
+    fn must_give_way(&self, now: Timestamp) -> bool {
+        // A client that pauses loses to all that do not, so whoever has met a claim pauses too.
+        let has_met_claim = self.slice.as_ref().is_some_and(|it| now < it.time.end + AFTER_SLICE);
+        // Without claims, a distant client can win only during the pauses of the near ones.
+        has_met_claim || self.is_claim_refused
     }
 
     /// Returns whether a write has met a conflict since the last commit, or a moment ago, so that the next one may well do so.
@@ -167,6 +202,11 @@ impl Conflicts {
         if let Some(since) = self.fresh_since.take() {
             self.attempt_time = now.since(since);
         }
+    }
+
+    fn count_writes(&mut self, count: u32, now: Timestamp) {
+        let (writes, _) = self.streak.get_or_insert((0, now));
+        *writes = writes.saturating_add(count);
     }
 
     /// Returns the step that precedes a write whose oldest update is `sequence`, if there is one.
@@ -207,18 +247,19 @@ impl Conflicts {
     fn instead_of(&mut self, pause: Duration, now: Timestamp) -> Option<ClaimUse> {
         let (is_nonstop, shortest) = (self.is_nonstop(), self.shortest_slice());
         let loser = self.loser.as_mut()?;
-        let waits = is_nonstop || loser.conflicts >= CONFLICTS_BEFORE_WAIT;
+        let waits = is_nonstop || loser.attempts >= ATTEMPTS_BEFORE_WAIT;
         let limit = if waits { Timestamp::NEVER } else { now + pause };
         Some(match &self.slice {
             Some(slice) if now < slice.time.start => ClaimUse::Wait(slice.write_time(limit)),
             Some(slice) if now + OVERLAP < slice.time.end => ClaimUse::Wait(now + OVERLAP),
             _ => {
                 // The last slices were too short, or a writer that rarely looks for claims has missed them.
-                let growth = 1 << loser.claims.min(3);
+                let growth = 1 << loser.claims.max(loser.attempts / ATTEMPTS_PER_CLAIM).min(3);
                 loser.claims += 1;
                 let length = (shortest * growth).min(MAX_SLICE);
                 let room = Claim::MAX_AHEAD - length - FIRST_NOTICE;
-                let notice = (FIRST_NOTICE * growth * growth).min(MAX_NOTICE).min(room);
+                let longest = (length * NOTICE_IN_SLICES).clamp(FIRST_NOTICE, MAX_NOTICE);
+                let notice = (FIRST_NOTICE * growth * growth).min(longest).min(room);
                 ClaimUse::Claim { claim: Claim { notice, length }, limit, pause }
             }
         })

@@ -56,10 +56,25 @@ pub(super) struct Caller {
     pub(super) scope: CommitScope,
 }
 
+/// The attempts of an update.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Attempts {
+    /// The number of copies that the caller was given, whatever became of its changes.
+    pub(super) used: u32,
+    pub(super) max: u32,
+}
+
+impl Attempts {
+    pub(super) const fn left(self) -> u32 {
+        self.max.saturating_sub(self.used)
+    }
+}
+
 /// An update whose change is in the group's copy.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) caller: Caller,
+    attempts: Attempts,
     /// `None` if the caller has dropped its future.
     pub(super) waker: Option<Waker>,
 }
@@ -134,8 +149,14 @@ impl Group {
     }
 
     /// Adds an update, which has made `change` to the copy.
-    pub(super) fn push(&mut self, caller: Caller, change: &Change, waker: Waker) {
-        self.members.push(Member { caller, waker: Some(waker) });
+    pub(super) fn push(
+        &mut self,
+        caller: Caller,
+        attempts: Attempts,
+        change: &Change,
+        waker: Waker,
+    ) {
+        self.members.push(Member { caller, attempts, waker: Some(waker) });
         self.has_changes |= *change != Change::Nothing;
         self.is_full |= self.members.len() >= MAX_MEMBERS
             || match change {
@@ -150,6 +171,12 @@ impl Group {
     pub(super) fn deadline(&self) -> Timestamp {
         let deadlines = self.members.iter().map(|member| member.caller.deadline);
         deadlines.min().unwrap_or(Timestamp::NEVER)
+    }
+
+    /// Returns the attempts of the member that has the fewest left.
+    pub(super) fn attempts(&self) -> Attempts {
+        let each = self.members.iter().map(|member| member.attempts);
+        each.min_by_key(|attempts| attempts.left()).unwrap_or_default()
     }
 
     /// Returns the earliest place of a member in the order of arrival.

@@ -1,11 +1,11 @@
-//! Tests of the rules for claims in `docs/design/updates.md`, one decision at a time.
+//! Tests of the rules for pauses and claims in `docs/design/updates.md`, one decision at a time.
 
 use std::time::Duration;
 
 use super::{
     conflicts::{ClaimOutcome, ClaimUse, Conflicts, Slice},
     flight::Flight,
-    group::Group,
+    group::{Attempts, Group},
 };
 use crate::{
     Key,
@@ -33,16 +33,23 @@ fn slice(wait: Duration) -> Slice {
 
 /// Loses a write, and the `attempt` that follows it at once and ends `now`. Two fifths of the attempt are computation.
 ///
+/// The update has then `used` more than half of its attempts, so it skips no pause.
 /// Returns the end of the pause, and the step ahead of the next write.
 fn lose_twice(
     conflicts: &mut Conflicts,
+    used: u32,
     attempt: Duration,
     now: Timestamp,
 ) -> (Timestamp, Option<ClaimUse>) {
     let mut random = SplitMix64(1);
-    assert!(conflicts.on_conflict(0, &mut random, now - attempt).is_zero());
+    let attempts = Attempts { used, max: used + 1 };
+    assert!(
+        conflicts
+            .on_conflict(0, Attempts { used: used - 1, ..attempts }, &mut random, now - attempt)
+            .is_zero()
+    );
     assert!(conflicts.claim_use(0, now - attempt * 3 / 5).is_none());
-    (now + conflicts.on_conflict(0, &mut random, now), conflicts.claim_use(0, now))
+    (now + conflicts.on_conflict(0, attempts, &mut random, now), conflicts.claim_use(0, now))
 }
 
 /// Begins `updates` updates without a break. Returns the step ahead of the last write.
@@ -55,16 +62,84 @@ fn write_nonstop(conflicts: &mut Conflicts, updates: u32, now: Timestamp) -> Opt
     step
 }
 
+/// Loses one `attempt` after the other from the time `from` on, and returns how many precede a pause.
+fn attempts_before_pause(conflicts: &mut Conflicts, max: u32, attempt: Duration, from: u64) -> u32 {
+    let pauses = |used: &u32| {
+        let attempts = Attempts { used: *used, max };
+        !conflicts
+            .on_conflict(0, attempts, &mut SplitMix64(1), at(from) + attempt * *used)
+            .is_zero()
+    };
+    (1..).find(pauses).unwrap()
+}
+
+#[test]
+fn update_retries_at_once_within_its_attempts_and_its_time() {
+    for (max, attempt, expected) in [
+        (64, 1, 24),
+        (500, 1, 24),
+        (10, 1, 6),
+        (5, 1, 4),
+        (3, 1, 2),
+        (64, 9, 8),
+        (64, 10, 6),
+        (64, 300, 2),
+    ] {
+        let found = attempts_before_pause(&mut Conflicts::default(), max, ms(attempt), 0);
+        assert_eq!(found, expected, "of {max} attempts that take {attempt} ms");
+    }
+}
+
+#[test]
+fn client_gives_way_after_a_slice_or_without_the_right_to_claim() {
+    for (outcome, from, expected) in [
+        (ClaimOutcome::Slice(slice(ms(100))), 259, 2),
+        (ClaimOutcome::Slice(slice(ms(100))), 260, 24),
+        (ClaimOutcome::NoSlice, 0, 24),
+        (ClaimOutcome::Refused, 5_000, 2),
+    ] {
+        let mut conflicts = Conflicts::default();
+        conflicts.on_claimed(outcome);
+        assert_eq!(
+            attempts_before_pause(&mut conflicts, 64, ms(0), from),
+            expected,
+            "at {from} ms"
+        );
+    }
+}
+
+#[test]
+fn skipped_pauses_bring_the_check_for_claims_forward() {
+    // Seven and eight pauses are skipped.
+    for (max, checks) in [(28, false), (32, true)] {
+        let mut conflicts = Conflicts::default();
+        attempts_before_pause(&mut conflicts, max, ms(0), 0);
+        conflicts.claim_use(0, at(0));
+        let step = write_nonstop(&mut conflicts, 1, at(10));
+        assert_eq!(matches!(step, Some(ClaimUse::Check(_))), checks, "{max}: {step:?}");
+    }
+}
+
+#[test]
+fn update_that_has_lost_behind_others_begins_with_a_longer_claim() {
+    for (used, length) in [(25, 20), (26, 40), (52, 80)] {
+        let (_, step) = lose_twice(&mut Conflicts::default(), used, ms(10), at(0));
+        let Some(ClaimUse::Claim { claim, .. }) = step else { panic!("{step:?}") };
+        assert_eq!(claim.length, ms(length), "after {used} attempts");
+    }
+}
+
 #[test]
 fn claim_grows_after_each_slice_in_vain() {
     for (attempt, claims) in [
+        (1, [(20, 2), (32, 4), (64, 8), (128, 16), (128, 16)]),
         (10, [(20, 20), (80, 40), (320, 80), (500, 160), (500, 160)]),
         (100, [(20, 200), (80, 400), (180, 800), (80, 900), (80, 900)]),
     ] {
         let mut conflicts = Conflicts::default();
-        assert!(lose_twice(&mut conflicts, ms(attempt), at(0)).1.is_none());
-        for (notice, length) in claims {
-            let (_, step) = lose_twice(&mut conflicts, ms(attempt), at(0));
+        assert!(lose_twice(&mut conflicts, 2, ms(attempt), at(0)).1.is_none());
+        for ((notice, length), used) in claims.into_iter().zip((4..).step_by(2)) {
+            let (_, step) = lose_twice(&mut conflicts, used, ms(attempt), at(0));
             let Some(ClaimUse::Claim { claim, .. }) = step else { panic!("{step:?}") };
             assert_eq!(claim, Claim { notice: ms(notice), length: ms(length) });
         }
@@ -72,11 +147,11 @@ fn claim_grows_after_each_slice_in_vain() {
 }
 
 #[test]
-fn loser_only_waits_after_32_conflicts() {
+fn loser_only_waits_after_32_attempts() {
     let mut conflicts = Conflicts::default();
-    lose_twice(&mut conflicts, ms(1), at(0));
+    lose_twice(&mut conflicts, 2, ms(1), at(0));
     for lost in (4..=32).step_by(2) {
-        let (again, step) = lose_twice(&mut conflicts, ms(1), at(0));
+        let (again, step) = lose_twice(&mut conflicts, lost, ms(1), at(0));
         let Some(ClaimUse::Claim { limit, .. }) = step else { panic!("{step:?}") };
         assert_eq!(limit, if lost < 32 { again } else { Timestamp::NEVER }, "{lost}");
     }
@@ -86,9 +161,9 @@ fn loser_only_waits_after_32_conflicts() {
 fn loser_pauses_until_its_slice_is_near() {
     let lose = |now| {
         let mut conflicts = Conflicts::default();
-        lose_twice(&mut conflicts, ms(1), at(0));
+        lose_twice(&mut conflicts, 2, ms(1), at(0));
         conflicts.on_claimed(ClaimOutcome::Slice(slice(ms(100))));
-        match lose_twice(&mut conflicts, ms(1), now) {
+        match lose_twice(&mut conflicts, 4, ms(1), now) {
             (again, Some(ClaimUse::Wait(until))) => (again, Some(until)),
             (again, Some(ClaimUse::Claim { .. })) => (again, None),
             other => panic!("{other:?}"),
@@ -129,7 +204,7 @@ fn early_pause_yields_to_a_nonstop_writers_slice() {
         if has_slice {
             conflicts.on_claimed(ClaimOutcome::Slice(slice(ms(100))));
         }
-        match lose_twice(&mut conflicts, ms(1), at(1)).1 {
+        match lose_twice(&mut conflicts, 2, ms(1), at(1)).1 {
             Some(ClaimUse::Wait(time)) => assert_eq!(Some(time), until),
             step => assert!(step.is_none() && until.is_none(), "{updates}: {step:?}"),
         }
@@ -196,7 +271,7 @@ fn write_waits_for_its_slice_or_else_its_pause() {
 fn value_is_contended_until_a_commit_and_for_a_moment_after_its_conflict() {
     let mut conflicts = Conflicts::default();
     assert!(!conflicts.is_contended(at(0)));
-    conflicts.on_conflict(0, &mut SplitMix64(0), at(0));
+    conflicts.on_conflict(0, Attempts { used: 1, max: 64 }, &mut SplitMix64(0), at(0));
     assert!(conflicts.is_contended(at(5_000)));
     conflicts.on_committed(at(10));
     assert_eq!([499, 500].map(|now| conflicts.is_contended(at(now))), [true, false]);
