@@ -8,11 +8,9 @@
     reason = "plays a holder that works, and waiters that are left waiting"
 )]
 
-mod alternation;
 mod blocking;
 mod dead_waiters;
 mod pollers;
-mod services;
 
 use std::time::{Duration, Instant};
 
@@ -51,11 +49,6 @@ fn main() -> Outcome<()> {
     {
         return blocking::waiter(url, how == "polls");
     }
-    if let [_, role, url, seconds] = &arguments[..]
-        && role == "--service"
-    {
-        return services::service(url, seconds);
-    }
     let options = options();
     let builder = match options.server.as_str() {
         "redis8" => Server::redis8(),
@@ -79,12 +72,6 @@ fn main() -> Outcome<()> {
         }
         if wanted("expiry") {
             expiry(&server, &options).await?;
-        }
-        if wanted("alternation") {
-            alternation::alternate(&server, &options).await?;
-        }
-        if wanted("services") {
-            services::compete(&server, &options).await?;
         }
         if wanted("pollers") {
             pollers::compete(&server, &options).await?;
