@@ -15,21 +15,19 @@ use crate::{
     process::Build,
     section::{Mode, Section},
     servers::{Kind, Servers, Usage, query},
-    subjects::{Subject, bare},
+    subjects::{Setting::Defaults, Subject, bare},
 };
 
 pub(crate) const TITLE: &str = "Held leases";
-/// The numbers of leases, and their TTLs. Each is renewed after a third of that.
-const LOADS: [(u32, Duration); 2] =
-    [(1_000, Duration::from_secs(10)), (100_000, Duration::from_secs(30))];
+const LEASES: u32 = 100_000;
+/// Each lease is renewed after a third of this time.
+const TTL: Duration = Duration::from_secs(30);
 const BATCH: u32 = 100;
 const MEASURED: Duration = Duration::from_secs(10);
 
 #[derive(Deserialize, Serialize)]
 pub(crate) struct Job {
     subject: Subject,
-    leases: u32,
-    ttl: Duration,
     urls: Vec<String>,
 }
 
@@ -53,36 +51,33 @@ pub(crate) fn measure(
 ) -> Result<Vec<Held>> {
     use Subject::{AsyncRedisLock, Bare, Distkit, Rlock, Tairlock};
     let mut results = Vec::new();
-    for (leases, ttl) in LOADS {
-        for subject in
-            [Bare, Tairlock, Rlock, AsyncRedisLock, Distkit].into_iter().filter(&is_wanted)
-        {
-            eprintln!("{TITLE}: {leases}, {}", subject.name());
-            results.push(measure_in(Command::new(env::current_exe()?), subject, leases, ttl)?);
-            if let Some(build) = beside.filter(|_| subject.is_own()) {
-                let held = measure_in(build.command(), subject, leases, ttl)?;
-                results.push(Held { subject: build.name_of(subject), ..held });
-            }
+    let subjects = [Bare, Tairlock, Rlock(Defaults), AsyncRedisLock(Defaults), Distkit(Defaults)];
+    for subject in subjects.into_iter().filter(is_wanted) {
+        eprintln!("{TITLE}: {}", subject.name());
+        results.push(measure_in(Command::new(env::current_exe()?), subject)?);
+        if let Some(build) = beside.filter(|_| subject.is_own()) {
+            let held = measure_in(build.command(), subject)?;
+            results.push(Held { subject: build.name_of(subject), ..held });
         }
     }
     Ok(results)
 }
 
-fn measure_in(mut program: Command, subject: Subject, leases: u32, ttl: Duration) -> Result<Held> {
+fn measure_in(mut program: Command, subject: Subject) -> Result<Held> {
     let servers = Servers::start(Kind::Redis7, 1)?;
-    let job = serde_json::to_string(&Job { subject, leases, ttl, urls: servers.urls.clone() })?;
+    let job = serde_json::to_string(&Job { subject, urls: servers.urls.clone() })?;
     let output = program.args(["--hold", &job]).stderr(Stdio::inherit()).output()?;
-    ensure!(output.status.success(), "{} failed to hold {leases} leases", subject.name());
+    ensure!(output.status.success(), "{} failed to hold {LEASES} leases", subject.name());
     Ok(serde_json::from_slice(&output.stdout)?)
 }
 
 /// Holds the leases of `job`, prints their cost as JSON, and ends the process.
-pub(crate) async fn hold(Job { subject, leases, ttl, urls }: Job) -> Result<()> {
-    let pause = ttl / 3 / (leases / BATCH);
-    let (client, memory) = (subject.connect(&urls, ttl).await?, resident_bytes()?);
+pub(crate) async fn hold(Job { subject, urls }: Job) -> Result<()> {
+    let pause = TTL / 3 / (LEASES / BATCH);
+    let (client, memory) = (subject.connect(&urls, TTL).await?, resident_bytes()?);
     let keys = |batch| (batch * BATCH..(batch + 1) * BATCH).map(|key| format!("held-{key}"));
     let mut ticks = interval(pause);
-    for batch in (0..leases / BATCH).map(keys) {
+    for batch in (0..LEASES / BATCH).map(keys) {
         ticks.tick().await;
         for key in batch {
             let client = Arc::clone(&client);
@@ -91,9 +86,9 @@ pub(crate) async fn hold(Job { subject, leases, ttl, urls }: Job) -> Result<()> 
         }
     }
     if subject == Subject::Bare {
-        let mut renewer = bare::Renewer::connect(&urls[0], ttl).await?;
+        let mut renewer = bare::Renewer::connect(&urls[0], TTL).await?;
         tokio::spawn(async move {
-            for batch in (0..leases / BATCH).cycle() {
+            for batch in (0..LEASES / BATCH).cycle() {
                 ticks.tick().await;
                 renewer.renew(keys(batch)).await.expect("renewals");
             }
@@ -104,13 +99,13 @@ pub(crate) async fn hold(Job { subject, leases, ttl, urls }: Job) -> Result<()> 
     sleep(MEASURED).await;
     let usage = Usage::now(&urls)?.per(before, MEASURED.as_secs_f64());
     let held = Held {
-        subject: subject.name().into(),
-        leases,
+        subject: subject.name(),
+        leases: LEASES,
         kept: query(&urls[0], "DBSIZE")?,
-        client_cpu: usage.client_cpu / f64::from(leases),
-        server_cpu: usage.server_cpu / f64::from(leases),
+        client_cpu: usage.client_cpu / f64::from(LEASES),
+        server_cpu: usage.server_cpu / f64::from(LEASES),
         reads_per_second: usage.reads,
-        bytes_per_lease: resident_bytes()?.saturating_sub(memory) / u64::from(leases),
+        bytes_per_lease: resident_bytes()?.saturating_sub(memory) / u64::from(LEASES),
     };
     println!("{}", serde_json::to_string(&held)?);
     // The releases are not measured, and the server is about to end.

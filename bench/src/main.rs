@@ -1,5 +1,6 @@
 //! The benchmark of tairlock beside the bare commands and other lock libraries.
 
+mod arrivals;
 mod held;
 mod instructions;
 mod placement;
@@ -33,9 +34,10 @@ struct Arguments {
     #[arg(long, value_name = "TEXT")]
     subject: Vec<String>,
     /// The number of rounds. The subjects take turns in each.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    /// The time of one subject in one round. It is five times as long where clients compete, and ten times for a crowd.
+    /// The time of one subject in one round. It is five times as long where calls arrive at random
+    /// or clients compete, and ten times for a crowd.
     #[arg(long, default_value_t = 400, value_parser = clap::value_parser!(u64).range(10..))]
     millis: u64,
     /// Writes the Markdown, the same figures as JSON, and charts into this folder.
@@ -60,6 +62,9 @@ struct Arguments {
     /// The job of a process that runs the rounds of one subject.
     #[arg(long, hide = true)]
     serve: Option<String>,
+    /// The job of a process that runs one round of random arrivals.
+    #[arg(long, hide = true)]
+    arrive: Option<String>,
     /// The job of a process between clients and a server.
     #[arg(long, hide = true)]
     relay: Option<String>,
@@ -79,6 +84,9 @@ fn main() -> Result<()> {
     if let Some(job) = &arguments.serve {
         return process::serve(&serde_json::from_str(job)?);
     }
+    if let Some(job) = &arguments.arrive {
+        return arrivals::round::run(&serde_json::from_str(job)?);
+    }
     let beside = arguments.beside.is_some().then(Build::from_env).transpose()?;
     let beside = beside.as_ref();
     let matches = |name: &str, texts: &[String]| {
@@ -86,7 +94,7 @@ fn main() -> Result<()> {
     };
     let mut scenarios = scenario::all();
     scenarios.retain_mut(|scenario| {
-        scenario.subjects.retain(|subject| matches(subject.name(), &arguments.subject));
+        scenario.subjects.retain(|subject| matches(&subject.name(), &arguments.subject));
         let can_run = !scenario.subjects.is_empty() && scenario.placement.is_possible();
         can_run && matches(&scenario.title, &arguments.only)
     });
@@ -94,6 +102,16 @@ fn main() -> Result<()> {
         return instructions::print(&scenarios);
     }
     let mut report = Report::new()?;
+    for mut service in arrivals::service::all() {
+        service.subjects.retain(|subject| matches(&subject.name(), &arguments.subject));
+        if service.subjects.is_empty() || !matches(&service.title, &arguments.only) {
+            continue;
+        }
+        eprintln!("{}", service.title);
+        let time = Duration::from_millis(arguments.millis) * scenario::CONTENDED_STRETCH;
+        let measure = || arrivals::measure(&service, arguments.rounds, time, beside);
+        report.arrivals.push(Placement::TwoCores.enter(measure)?);
+    }
     for scenario in &scenarios {
         eprintln!("{}", scenario.title);
         let servers = scenario.placement.enter(|| scenario.start_servers())?;
@@ -101,10 +119,11 @@ fn main() -> Result<()> {
     }
     if matches(held::TITLE, &arguments.only) {
         let measure =
-            || held::measure(|subject| matches(subject.name(), &arguments.subject), beside);
+            || held::measure(|subject| matches(&subject.name(), &arguments.subject), beside);
         report.held = Placement::TwoCores.enter(measure)?;
     }
-    let is_empty = report.comparisons.is_empty() && report.held.is_empty();
+    let is_empty =
+        report.arrivals.is_empty() && report.comparisons.is_empty() && report.held.is_empty();
     ensure!(!is_empty, "no scenario matches; BENCHMARKS.md leads to their titles and subjects");
     print!("{report}");
     if let Some(folder) = &arguments.amend {

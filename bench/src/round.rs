@@ -13,12 +13,17 @@ use tokio::{runtime::Handle, task};
 
 use crate::{
     scenario::Scenario,
-    section::{Mode, RATE, Section, work},
+    section::{Mode, RATE, Section},
     servers::Usage,
     subjects::{Client, Subject},
 };
 
-const TTL: Duration = Duration::from_secs(10);
+pub(crate) const TTL: Duration = Duration::from_secs(10);
+
+/// Returns the name of a key that no other process uses on the same server.
+pub(crate) fn key_name(number: usize) -> String {
+    format!("bench-{}-{number}", process::id())
+}
 
 /// The figures of a round. Times are in seconds.
 #[derive(Deserialize, Serialize)]
@@ -58,21 +63,20 @@ impl<'a> Callers<'a> {
         let clients =
             try_join_all((0..scenario.clients).map(|_| subject.connect(urls, TTL))).await?;
         let callers = Self { subject, scenario, urls, clients };
-        callers.clients[0].prepare(&callers.key(0), (scenario.mode)(0)).await?;
+        callers.clients[0].prepare(&callers.key(0), scenario.mode).await?;
         Ok(callers)
     }
 
     fn key(&self, caller: usize) -> String {
         // The bare scripts have no readers, so nothing excludes them.
         let is_shared = self.scenario.is_contended && self.subject != Subject::ScriptPair;
-        // Another revision has the same subject on the same server.
-        format!("{:?}-{}-{}", self.subject, process::id(), if is_shared { 0 } else { caller })
+        key_name(if is_shared { 0 } else { caller })
     }
 
     /// Runs a round. Fails if two sections of a lock overlap, or if a counter misses an update.
     pub(crate) async fn run(&self, time: Duration) -> Result<Round> {
         let key = self.key(0);
-        if (self.scenario.mode)(0) == Mode::Paced {
+        if self.scenario.mode == Mode::Paced {
             self.spread_permits(&key).await?;
         }
         let counted = self.clients[0].count(&key).await?;
@@ -92,7 +96,7 @@ impl<'a> Callers<'a> {
         ensure!(self.clients[0].count(&key).await? == expected, "an update was lost");
         let mut latencies: Vec<f64> = calls.iter().map(|call| call.latency.as_secs_f64()).collect();
         latencies.sort_by(f64::total_cmp);
-        let takes_turns = self.scenario.is_contended && (self.scenario.mode)(0) == Mode::Exclusive;
+        let takes_turns = self.scenario.is_contended && self.scenario.mode == Mode::Exclusive;
         Ok(Round {
             per_second,
             latencies,
@@ -114,25 +118,22 @@ impl<'a> Callers<'a> {
     fn spawn(&self, caller: usize, until: Instant) -> task::JoinHandle<Result<Vec<Call>>> {
         let (client, key) =
             (Arc::clone(&self.clients[caller % self.clients.len()]), self.key(caller));
-        let &Scenario { mode, section: length, other_work, .. } = self.scenario;
+        let &Scenario { mode, section: length, .. } = self.scenario;
         let calling = async move {
             let mut calls = Vec::new();
             loop {
-                let (began, mut section) =
-                    (Instant::now(), Section::new(mode(caller + calls.len()), length));
+                let (began, mut section) = (Instant::now(), Section::new(mode, length));
                 if began >= until {
                     return Ok(calls);
                 }
                 client.call(&key, &mut section).await?;
-                let held = section.times.map_or(Duration::ZERO, |(began, ended)| ended - began);
                 let ended = Instant::now();
                 calls.push(Call {
                     caller,
-                    latency: ended - began - held,
+                    latency: ended - began - section.held(),
                     is_in_time: ended <= until,
                     section: section.times,
                 });
-                work(other_work).await?;
             }
         };
         if self.subject.is_blocking() {

@@ -8,8 +8,14 @@ use crate::{
     placement::Placement,
     section::{Mode, RATE},
     servers::{Kind, Servers},
-    subjects::Subject::{self, *},
+    subjects::{
+        Setting::{self, Defaults, ShortPause, Tuned},
+        Subject::{self, *},
+    },
 };
+
+/// The factor by which rounds are longer where clients compete for a key.
+pub(crate) const CONTENDED_STRETCH: u32 = 5;
 
 /// A load, and the subjects that run it. The first subject is the base of all ratios.
 #[derive(Clone)]
@@ -27,10 +33,8 @@ pub(crate) struct Scenario {
     pub(crate) is_contended: bool,
     /// Whether it counts the scripts of a long queue. Its rounds are long, because a caller waits for seconds.
     pub(crate) is_crowd: bool,
-    /// The mode of a call, by its number.
-    pub(crate) mode: fn(usize) -> Mode,
+    pub(crate) mode: Mode,
     pub(crate) section: Duration,
-    pub(crate) other_work: Duration,
     pub(crate) placement: Placement,
     /// The time that is added to each reply of the server.
     pub(crate) round_trip: Duration,
@@ -43,7 +47,7 @@ impl Scenario {
         if self.is_crowd {
             10
         } else if self.is_contended && self.clients > 1 {
-            5
+            CONTENDED_STRETCH
         } else {
             1
         }
@@ -67,9 +71,8 @@ fn own_keys(title: impl Into<String>, callers: usize, subjects: &[Subject]) -> S
         callers,
         is_contended: false,
         is_crowd: false,
-        mode: |_| Mode::Exclusive,
+        mode: Mode::Exclusive,
         section: Duration::ZERO,
-        other_work: Duration::ZERO,
         placement: Placement::TwoCores,
         round_trip: Duration::ZERO,
     }
@@ -87,7 +90,10 @@ fn one_key(title: impl Into<String>, clients: usize, subjects: &[Subject]) -> Sc
     Scenario { clients, is_contended: true, ..own_keys(title, clients, subjects) }
 }
 
-const LIBRARIES: [Subject; 5] = [Tairlock, Rslock, Rlock, AsyncRedisLock, Distkit];
+/// Returns a baseline, tairlock, and the other libraries.
+fn libraries(baseline: Subject, setting: Setting) -> Vec<Subject> {
+    [baseline, Tairlock].into_iter().chain(Subject::other_libraries(setting)).collect()
+}
 
 pub(crate) fn all() -> Vec<Scenario> {
     [free_locks(), busy_locks(), several_holders(), crowds(), counters(), runs_once()].concat()
@@ -98,8 +104,8 @@ pub(crate) fn by_title(title: &str) -> Result<Scenario> {
 }
 
 fn free_locks() -> Vec<Scenario> {
-    let all = [&[Bare, BareNagle][..], &LIBRARIES].concat();
-    let pipelined = [&all[..2], &[BarePipeline], &LIBRARIES].concat();
+    let all = libraries(Bare, Defaults);
+    let with_tuned = [&all[..], &Subject::other_libraries(Tuned)].concat();
     let blocking = [BareBlocking, TairlockSync, Redlock];
     let native = |server, command| Scenario {
         server,
@@ -110,33 +116,23 @@ fn free_locks() -> Vec<Scenario> {
     };
     let round_trip = Duration::from_micros(500);
     vec![
-        Scenario { chart: Some("alone"), ..alone("A task alone, with scripts", &all) },
+        alone("A task alone, with scripts", &all),
         native(Kind::Redis8, "DELEX"),
         native(Kind::Valkey, "DELIFEQ"),
         native(Kind::TairString, "CAD"),
         Scenario {
             server: Kind::Tls,
-            ..alone("A task alone, with TLS", &[Bare, Tairlock, Rslock])
+            ..alone("A task alone, with TLS", &[Bare, Tairlock, Rslock(Defaults)])
         },
         alone("A thread alone", &blocking),
-        Scenario {
-            round_trip,
-            ..own_keys("A task at a round trip of 0.5 ms", 1, &[Bare, Tairlock, Rslock])
-        },
-        Scenario { placement: Placement::OneCore, ..tasks("on the server's core", &pipelined) },
-        Scenario { placement: Placement::CoreEach, ..tasks("on a core of their own", &pipelined) },
-        tasks("on two worker threads", &pipelined),
-        Scenario {
-            chart: Some("keys"),
-            round_trip,
-            ..tasks("at a round trip of 0.5 ms", &pipelined)
-        },
+        Scenario { placement: Placement::CoreEach, ..tasks("on a core of their own", &all) },
+        tasks("on two worker threads", &with_tuned),
+        Scenario { round_trip, ..tasks("at a round trip of 0.5 ms", &with_tuned) },
         Scenario {
             server: Kind::Tls,
             placement: Placement::CoreEach,
-            ..tasks("with TLS, on a core of their own", &[Bare, Tairlock, Rslock])
+            ..tasks("with TLS, on a core of their own", &[Bare, Tairlock, Rslock(Defaults)])
         },
-        Scenario { server: Kind::TairString, ..tasks("with CAD", &[Bare, Tairlock]) },
         Scenario {
             server: Kind::Cluster,
             nodes: 3,
@@ -145,7 +141,7 @@ fn free_locks() -> Vec<Scenario> {
         own_keys("64 threads with a key each, on 8 connections", 64, &blocking[..2]),
         Scenario {
             nodes: 3,
-            ..own_keys("A task on a quorum of three", 1, &[Bare, Tairlock, Rslock])
+            ..own_keys("A task on a quorum of three", 1, &[Bare, Tairlock, Rslock(Defaults)])
         },
         Scenario { nodes: 3, ..own_keys("A thread on a quorum of three", 1, &blocking) },
         Scenario { nodes: 0, ..own_keys("In memory", 1, &[Tairlock, Attribute, TairlockSync]) },
@@ -153,68 +149,49 @@ fn free_locks() -> Vec<Scenario> {
 }
 
 fn busy_locks() -> Vec<Scenario> {
-    let all = [&[Blpop, BareQueue][..], &LIBRARIES].concat();
-    let (section, other_work) = (Duration::from_millis(1), Duration::from_millis(2));
-    let services = [4, 16].map(|clients| Scenario {
-        section,
-        other_work,
-        chart: (clients == 16).then_some("services"),
-        ..one_key(format!("{clients} services: 1 ms under the lock, 2 ms without"), clients, &all)
-    });
-    let tasks = [&[BareAlone][..], &LIBRARIES].concat();
-    let scripted = [&all[..2], &[OwnScripts], &LIBRARIES].concat();
-    let loops = [
-        Scenario { section, ..one_key("Two clients in a loop, 1 ms under the lock", 2, &all) },
+    let all = libraries(Blpop, ShortPause);
+    let mut with_polling = all.clone();
+    with_polling.insert(2, Polling);
+    let tasks = libraries(BareAlone, ShortPause);
+    vec![
         Scenario {
-            section,
-            ..one_key("The same two clients without notifications", 2, &[Blpop, Polling])
+            section: Duration::from_millis(1),
+            ..one_key("Two clients in a loop, 1 ms under the lock", 2, &with_polling)
         },
         Scenario {
             chart: Some("contention"),
-            ..one_key("32 clients in a loop on one lock", 32, &scripted)
+            ..one_key("32 clients in a loop on one lock", 32, &all)
         },
         Scenario { clients: 1, ..one_key("32 tasks of one client in a loop", 32, &tasks) },
-    ];
-    services.into_iter().chain(loops).collect()
+    ]
 }
 
 fn several_holders() -> Vec<Scenario> {
-    let readers = [ScriptPair, Tairlock, Rlock, Distkit];
-    let mixed = |call: usize| if call.is_multiple_of(10) { Mode::Write } else { Mode::Read };
+    let readers = [ScriptPair, Tairlock, Rlock(Defaults), Distkit(Defaults)];
     vec![
-        Scenario { mode: |_| Mode::Read, ..alone("A reader alone", &readers) },
-        Scenario { mode: |_| Mode::Read, ..one_key("32 readers", 32, &readers) },
+        Scenario { mode: Mode::Read, ..alone("A reader alone", &readers) },
+        Scenario { mode: Mode::Read, ..one_key("32 readers", 32, &readers) },
         Scenario {
-            mode: mixed,
-            ..one_key("32 readers that write every tenth time", 32, &readers[1..])
-        },
-        Scenario {
-            mode: |_| Mode::Permit,
-            ..one_key("64 clients with 8 permits", 64, &[Blpop, BareQueue, OwnScripts, Tairlock])
+            mode: Mode::Permit,
+            ..one_key("64 clients with 8 permits", 64, &[Blpop, BareQueue, Tairlock])
         },
     ]
 }
 
 fn crowds() -> Vec<Scenario> {
-    let pollers = [10, 100].map(|clients| {
-        let title = format!("A crowd of {clients} clients that poll, 20 ms under the lock");
-        Scenario {
-            is_crowd: true,
-            section: Duration::from_millis(20),
-            ..one_key(title, clients, &[Polling])
-        }
-    });
-    let paced = [10, 100].map(|clients| {
-        let title =
-            format!("A crowd of 200 tasks in {clients} clients, with {RATE} permits a second");
-        Scenario {
-            is_crowd: true,
-            callers: 200,
-            mode: |_| Mode::Paced,
-            ..one_key(title, clients, &[Tairlock])
-        }
-    });
-    [pollers, paced].concat()
+    let pollers = Scenario {
+        is_crowd: true,
+        section: Duration::from_millis(20),
+        ..one_key("A crowd of 100 clients that poll, 20 ms under the lock", 100, &[Polling])
+    };
+    let title = format!("A crowd of 200 tasks in 100 clients, with {RATE} permits a second");
+    let paced = Scenario {
+        is_crowd: true,
+        callers: 200,
+        mode: Mode::Paced,
+        ..one_key(title, 100, &[Tairlock])
+    };
+    vec![pollers, paced]
 }
 
 /// The base is a bare lock and its release, which are two round trips.
@@ -235,18 +212,10 @@ fn runs_once() -> Vec<Scenario> {
 }
 
 fn counters() -> Vec<Scenario> {
-    // The bare shared write knows no conflicts.
-    let subjects = |clients| match clients {
-        1 => &[LuaIncr, SharedWrite, Update, Excas, Watch][..],
-        _ => &[LuaIncr, Update, Excas, Watch],
-    };
     let counter = |(title, clients, callers)| Scenario {
         server: Kind::TairString,
         clients,
-        chart: (clients > 1).then_some("counter"),
-        ..one_key(format!("A counter and {title}"), callers, subjects(clients))
+        ..one_key(format!("A counter and {title}"), callers, &[LuaIncr, Update, Excas, Watch])
     };
-    [("one task", 1, 1), ("8 tasks", 1, 8), ("64 tasks", 1, 64), ("8 clients of 8 tasks", 8, 64)]
-        .map(counter)
-        .into()
+    [("one task", 1, 1), ("64 tasks", 1, 64), ("8 clients of 8 tasks", 8, 64)].map(counter).into()
 }

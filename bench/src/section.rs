@@ -9,7 +9,6 @@ use anyhow::Result;
 pub(crate) enum Mode {
     Exclusive,
     Read,
-    Write,
     Permit,
     /// A permit that stays taken for a second, as one of [`RATE`].
     Paced,
@@ -24,13 +23,18 @@ pub(crate) const RATE: u32 = 50;
 /// The work of a caller under its lock, with the times at which it began and ended.
 pub(crate) struct Section {
     pub(crate) mode: Mode,
-    length: Duration,
+    pub(crate) length: Duration,
     pub(crate) times: Option<(Instant, Instant)>,
 }
 
 impl Section {
     pub(crate) const fn new(mode: Mode, length: Duration) -> Self {
         Self { mode, length, times: None }
+    }
+
+    /// Returns the time under the lock, which is zero for an update.
+    pub(crate) fn held(&self) -> Duration {
+        self.times.map_or(Duration::ZERO, |(began, ended)| ended - began)
     }
 
     pub(crate) async fn run(&mut self) -> Result<()> {

@@ -10,14 +10,8 @@ use super::{Comparison, Role, Row, count, time};
 /// A heading, its figure, and the figure as text.
 type Panel = (&'static str, fn(&Row) -> f64, fn(f64) -> String);
 
-const RATE: Panel = ("calls per second (more is better)", |row| row.per_second, count);
-const ALONE: [Panel; 3] = [
-    RATE,
-    ("p99 of a call (less is better)", |row| row.p99, time),
-    ("client CPU (less is better)", |row| row.client_cpu, time),
-];
-const TOGETHER: [Panel; 3] = [
-    RATE,
+const PANELS: [Panel; 3] = [
+    ("calls per second (more is better)", |row| row.per_second, count),
     ("longest call (less is better)", |row| row.longest, time),
     ("fairness (1 is even)", |row| row.fairness, |share| format!("{share:.2}")),
 ];
@@ -42,8 +36,7 @@ pub(super) fn draw(file: &Path, comparison: &Comparison) -> Result<()> {
     for (row, y) in rows() {
         write(&row.subject, (20, y + 4), 16)?;
     }
-    let panels = if comparison.callers == 1 { ALONE } else { TOGETHER };
-    for ((heading, figure, text), x) in panels.into_iter().zip((LEFT..).step_by(PANEL as usize)) {
+    for ((heading, figure, text), x) in PANELS.into_iter().zip((LEFT..).step_by(PANEL as usize)) {
         write(heading, (x, TOP - 24), 15)?;
         let most = shown.iter().copied().map(figure).fold(f64::MIN_POSITIVE, f64::max);
         for (row, y) in rows() {
@@ -60,11 +53,9 @@ pub(super) fn draw(file: &Path, comparison: &Comparison) -> Result<()> {
     Ok(area.present()?)
 }
 
-/// Returns tairlock and its alternatives: other libraries, or the baselines if there are none.
+/// Returns tairlock and the other libraries.
 ///
 /// A chart has no legend, so a reader would take a baseline among libraries for one of them.
 fn shown_rows(rows: &[Row]) -> Vec<&Row> {
-    let has_libraries = rows.iter().any(|row| row.role == Role::OtherLibrary);
-    let alternative = if has_libraries { Role::OtherLibrary } else { Role::Baseline };
-    rows.iter().filter(|row| [Role::Own, alternative].contains(&row.role)).collect()
+    rows.iter().filter(|row| [Role::Own, Role::OtherLibrary].contains(&row.role)).collect()
 }

@@ -2,8 +2,15 @@
 
 use std::fmt::{Display, Formatter, Result};
 
-use super::{Comparison, Origin, Ratio, Report, Role, Row, count, time};
+use super::{Comparison, Curves, Origin, Ratio, Report, Role, Row, count, curves::Point, time};
 use crate::held::{self, Held};
+
+const SETTINGS: &str = "tairlock and the bare commands set `TCP_NODELAY`. Another library has its \
+    `defaults`, polls every `2 ms`, or is `tuned`: it polls each millisecond, and only then sets \
+    `TCP_NODELAY`.";
+const ARRIVALS: &str = "For random arrivals, a cell has p50 / **p99** in ms, and the range of p99 \
+    over the rounds. A failed or unfinished call counts as ∞. A subject whose p99 is ∞ gets no \
+    higher load.";
 
 type Column<T> = (&'static str, fn(&T) -> String);
 
@@ -50,6 +57,14 @@ impl Display for Report {
             let page = "[The benchmark's page](../../bench/README.md)";
             writeln!(f, "{page} explains the subjects and the columns.")?;
         }
+        writeln!(f, "\n{SETTINGS}")?;
+        if !self.arrivals.is_empty() {
+            writeln!(f, "\n{ARRIVALS}")?;
+        }
+        if f.alternate() && self.arrivals.iter().any(|curves| curves.panel.is_some()) {
+            writeln!(f, "\n![The p99 of updates and locks against their load](arrivals.svg)")?;
+        }
+        self.arrivals.iter().try_for_each(|curves| curves.fmt(f))?;
         self.comparisons.iter().try_for_each(|comparison| comparison.fmt(f))?;
         if !self.held.is_empty() {
             writeln!(f, "\n## {}\n", held::TITLE)?;
@@ -65,10 +80,7 @@ impl Display for Comparison {
         if let Some(name) = self.chart.as_ref().filter(|_| f.alternate()) {
             writeln!(f, "![The figures of the next table as bars]({name}.svg)\n")?;
         }
-        if let Some(Origin { command, machine, revision }) = &self.origin {
-            writeln!(f, "`{command}` wrote this table with revision {revision}, on {machine}.")?;
-        }
-        writeln!(f, "{}.\n", self.server)?;
+        source(f, self.origin.as_ref(), &self.server)?;
         let mut columns = SPEED.to_vec();
         if self.rows.iter().any(|row| row.gain.is_some()) {
             columns.insert(3, GAIN);
@@ -85,6 +97,52 @@ impl Display for Comparison {
         }
         table(f, &columns, &self.rows)
     }
+}
+
+impl Display for Curves {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        writeln!(f, "\n## {}\n", self.title)?;
+        source(f, self.origin.as_ref(), &self.server)?;
+        let heads: Vec<_> = self.loads.iter().map(|&load| count(load.into())).collect();
+        writeln!(f, "| calls/s | {} |\n|---|{}", heads.join(" | "), "---:|".repeat(heads.len()))?;
+        self.curves.iter().try_for_each(|curve| {
+            let cell = |load| curve.points.get(load).map(Point::to_string).unwrap_or_default();
+            let cells: Vec<_> = self.loads.iter().map(cell).collect();
+            writeln!(f, "| {} | {} |", curve.name, cells.join(" | "))
+        })
+    }
+}
+
+impl Display for Point {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        let [lowest, highest] = self.range_of_p99().map(millis);
+        write!(f, "{} / **{}** ({lowest}–{highest})", millis(self.p50()), millis(self.p99()))?;
+        let calls = count(self.total(|round| round.calls) as f64);
+        let failed = self.total(|round| round.failed);
+        let unfinished = self.total(|round| round.unfinished);
+        for (number, outcome) in [(failed, "failed"), (unfinished, "unfinished")] {
+            if number > 0 {
+                write!(f, "; {} of {calls} {outcome}", count(number as f64))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn millis(seconds: f64) -> String {
+    match seconds * 1e3 {
+        f64::INFINITY => "∞".into(),
+        short @ ..10.0 => format!("{short:.1}"),
+        long => count(long),
+    }
+}
+
+/// Writes the server of a table, and its run if that is not the run of the report.
+fn source(f: &mut Formatter<'_>, origin: Option<&Origin>, server: &str) -> Result {
+    if let Some(Origin { command, machine, revision }) = origin {
+        writeln!(f, "`{command}` wrote this table with revision {revision}, on {machine}.")?;
+    }
+    writeln!(f, "{server}.\n")
 }
 
 fn table<T>(f: &mut Formatter<'_>, columns: &[Column<T>], rows: &[T]) -> Result {

@@ -1,11 +1,14 @@
 //! [`Report`]: the medians of all rounds, and the machine that ran them.
 
 mod chart;
+mod curves;
+mod line_chart;
 mod markdown;
 
 use std::{env, fs, path::Path, thread};
 
 use anyhow::{Result, ensure};
+pub(crate) use curves::{Curve, Curves};
 use serde::{Deserialize, Serialize};
 
 use crate::{held::Held, process::Build, round::Round, scenario::Scenario, subjects::Subject};
@@ -15,6 +18,7 @@ use crate::{held::Held, process::Build, round::Round, scenario::Scenario, subjec
 pub(crate) struct Report {
     #[serde(flatten)]
     origin: Origin,
+    pub(crate) arrivals: Vec<Curves>,
     pub(crate) comparisons: Vec<Comparison>,
     pub(crate) held: Vec<Held>,
 }
@@ -124,13 +128,20 @@ impl Report {
             revision: revision().unwrap_or_else(|| "unknown".into()),
             machine: format!("{} cores of {model}", thread::available_parallelism()?),
         };
-        Ok(Self { origin, comparisons: Vec::new(), held: Vec::new() })
+        Ok(Self { origin, arrivals: Vec::new(), comparisons: Vec::new(), held: Vec::new() })
     }
 
     /// Returns the report in `folder`, with this run's scenarios in place of its own.
     pub(crate) fn amend(self, folder: &Path) -> Result<Self> {
         let mut saved: Self = serde_json::from_slice(&fs::read(folder.join("results.json"))?)?;
         ensure!(self.held.is_empty(), "held leases cannot be amended; use --save");
+        for mut curves in self.arrivals {
+            curves.origin = Some(self.origin.clone());
+            match saved.arrivals.iter_mut().find(|old| old.title == curves.title) {
+                Some(old) => *old = curves,
+                None => saved.arrivals.push(curves),
+            }
+        }
         for mut comparison in self.comparisons {
             comparison.origin = Some(self.origin.clone());
             match saved.comparisons.iter_mut().find(|old| old.title == comparison.title) {
@@ -145,6 +156,7 @@ impl Report {
         fs::create_dir_all(folder)?;
         fs::write(folder.join("results.md"), format!("{self:#}"))?;
         fs::write(folder.join("results.json"), serde_json::to_string(self)? + "\n")?;
+        line_chart::draw(&folder.join("arrivals.svg"), &self.arrivals)?;
         for comparison in &self.comparisons {
             if let Some(name) = &comparison.chart {
                 chart::draw(&folder.join(format!("{name}.svg")), comparison)?;
@@ -165,7 +177,7 @@ impl Comparison {
         for Measured { subject, rounds, beside } in measured {
             let build = build.filter(|_| !beside.is_empty());
             let gain = build.map(|_| Ratio::new(rounds, beside));
-            let row = Row::new(subject.name().into(), Role::of(*subject), rounds, base);
+            let row = Row::new(subject.name(), Role::of(*subject), rounds, base);
             rows.push(Row { gain, ..row });
             let other = build.map(|build| build.name_of(*subject));
             rows.extend(other.map(|name| Row::new(name, Role::OtherRevision, beside, base)));

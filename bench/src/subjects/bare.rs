@@ -17,9 +17,9 @@ use crate::{
     servers::slots_per_node,
 };
 
-pub(super) const TOKEN: &str = "0123456789abcdef0123456789abcdef";
+const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 const ACQUIRE: &str = "return redis.call('SET',KEYS[1],ARGV[1],'NX','PX',ARGV[2])";
-pub(super) const RELEASE: &str =
+const RELEASE: &str =
     "if redis.call('GET',KEYS[1])==ARGV[1] then return redis.call('DEL',KEYS[1]) end return 0";
 const RENEW: &str = "if redis.call('GET',KEYS[1])==ARGV[1] then \
     return redis.call('PEXPIRE',KEYS[1],ARGV[2]) end return 0";
@@ -29,9 +29,9 @@ pub(super) fn open(url: &str, nodelay: bool) -> Result<redis::Client> {
     Ok(redis::Client::open(url.into_connection_info()?.set_tcp_settings(settings))?)
 }
 
-pub(super) async fn connect(url: &str, nodelay: bool) -> Result<MultiplexedConnection> {
+pub(super) async fn connect(url: &str) -> Result<MultiplexedConnection> {
     let config = AsyncConnectionConfig::new().set_response_timeout(None);
-    Ok(open(url, nodelay)?.get_multiplexed_async_connection_with_config(&config).await?)
+    Ok(open(url, true)?.get_multiplexed_async_connection_with_config(&config).await?)
 }
 
 /// A script that the servers have loaded.
@@ -41,7 +41,7 @@ impl Script {
     pub(super) async fn load(source: &str, urls: &[impl AsRef<str>]) -> Result<Self> {
         let script = redis::Script::new(source);
         for url in urls {
-            script.load_async(&mut connect(url.as_ref(), true).await?).await?;
+            script.load_async(&mut connect(url.as_ref()).await?).await?;
         }
         Ok(Self(script))
     }
@@ -51,7 +51,7 @@ impl Script {
     }
 }
 
-pub(super) fn set(key: &str, ttl: Duration) -> Cmd {
+fn set(key: &str, ttl: Duration) -> Cmd {
     cmd("SET").arg(key).arg(TOKEN).arg("NX").arg("PX").arg(ttl.as_millis()).take()
 }
 
@@ -69,13 +69,8 @@ pub(super) struct Multiplexed {
 }
 
 impl Multiplexed {
-    pub(super) async fn connect(
-        urls: &[String],
-        ttl: Duration,
-        nodelay: bool,
-        is_scripted: bool,
-    ) -> Result<Self> {
-        let connections = try_join_all(urls.iter().map(|url| connect(url, nodelay))).await?;
+    pub(super) async fn connect(urls: &[String], ttl: Duration, is_scripted: bool) -> Result<Self> {
+        let connections = try_join_all(urls.iter().map(|url| connect(url))).await?;
         let acquire = is_scripted.then_some(Script::load(ACQUIRE, urls).await?);
         Ok(Self { connections, acquire, release: Script::load(RELEASE, urls).await?, ttl })
     }
@@ -109,7 +104,7 @@ pub(super) struct Sharded(Vec<Multiplexed>);
 
 impl Sharded {
     pub(super) async fn connect(urls: &[String], ttl: Duration) -> Result<Self> {
-        let nodes = urls.chunks(1).map(|url| Multiplexed::connect(url, ttl, true, false));
+        let nodes = urls.chunks(1).map(|url| Multiplexed::connect(url, ttl, false));
         Ok(Self(try_join_all(nodes).await?))
     }
 }
@@ -184,7 +179,7 @@ pub(crate) struct Renewer(MultiplexedConnection, Script, Duration);
 
 impl Renewer {
     pub(crate) async fn connect(url: &str, ttl: Duration) -> Result<Self> {
-        Ok(Self(connect(url, true).await?, Script::load(RENEW, &[url]).await?, ttl))
+        Ok(Self(connect(url).await?, Script::load(RENEW, &[url]).await?, ttl))
     }
 
     pub(crate) async fn renew(&mut self, keys: impl Iterator<Item = String>) -> Result<()> {

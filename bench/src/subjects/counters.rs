@@ -10,7 +10,7 @@ use super::{
     Client,
     bare::{Script, connect},
 };
-use crate::section::{Mode, Section};
+use crate::section::{Mode, Section, work};
 
 async fn get(key: &str, mut connection: MultiplexedConnection) -> Result<Option<u64>> {
     let count: Option<u64> = cmd("GET").arg(key).query_async(&mut connection).await?;
@@ -23,7 +23,7 @@ pub(super) struct LuaIncr(MultiplexedConnection, Script);
 impl LuaIncr {
     pub(super) async fn connect(url: &str) -> Result<Self> {
         let script = Script::load("return redis.call('INCR', KEYS[1])", &[url]).await?;
-        Ok(Self(connect(url, true).await?, script))
+        Ok(Self(connect(url).await?, script))
     }
 }
 
@@ -53,9 +53,10 @@ impl Client for Excas {
         Ok(cmd("EXSET").arg(key).arg(0).exec_async(&mut self.0.clone()).await?)
     }
 
-    async fn call(&self, key: &str, _: &mut Section) -> Result<()> {
+    async fn call(&self, key: &str, section: &mut Section) -> Result<()> {
         let (mut count, mut version) = self.read(key).await?;
         loop {
+            work(section.length).await?;
             let swap = cmd("EXCAS").arg(key).arg(count + 1).arg(version).take();
             let Value::Array(mut reply) = self.0.clone().send_packed_command(&swap).await? else {
                 bail!("EXCAS found no counter");
@@ -90,7 +91,7 @@ impl Client for Watch {
         let idle = self.idle.lock().expect("no panic").pop();
         let mut connection = match idle {
             Some(connection) => connection,
-            None => connect(&self.url, true).await?,
+            None => connect(&self.url).await?,
         };
         loop {
             let (mut read, mut write) = (redis::pipe(), redis::pipe());
@@ -105,6 +106,6 @@ impl Client for Watch {
     }
 
     async fn count(&self, key: &str) -> Result<Option<u64>> {
-        get(key, connect(&self.url, true).await?).await
+        get(key, connect(&self.url).await?).await
     }
 }

@@ -1,7 +1,6 @@
 //! The subjects: libraries, and the bare commands that they are compared with.
 
 pub(crate) mod bare;
-mod batching;
 mod counters;
 mod own;
 mod peers;
@@ -11,6 +10,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::Result;
 use async_trait::async_trait;
+pub(crate) use peers::Setting;
 use serde::{Deserialize, Serialize};
 use tairlock::Confirm;
 
@@ -44,62 +44,76 @@ pub(crate) trait Client: Send + Sync {
 pub(crate) enum Subject {
     Bare,
     BareAlone,
-    BareNagle,
     BareBlocking,
-    BarePipeline,
     BareCluster,
     ScriptPair,
     Blpop,
     BareQueue,
-    OwnScripts,
     Tairlock,
     TairlockCluster,
     TairlockSync,
     Polling,
     Attribute,
-    Rslock,
-    Rlock,
+    Rslock(Setting),
+    Rlock(Setting),
     Redlock,
-    AsyncRedisLock,
-    Distkit,
+    AsyncRedisLock(Setting),
+    Distkit(Setting),
     FirstRun,
     OneReplica,
     ConnectedReplicas,
     Replay,
     Update,
+    UpdateAttribute,
     LuaIncr,
-    SharedWrite,
     Excas,
     Watch,
 }
 
 impl Subject {
-    pub(crate) const fn name(self) -> &'static str {
+    /// Returns the other async libraries.
+    pub(crate) fn other_libraries(setting: Setting) -> [Self; 4] {
+        [Self::Rslock, Self::Rlock, Self::AsyncRedisLock, Self::Distkit]
+            .map(|library| library(setting))
+    }
+
+    pub(crate) const fn setting(self) -> Option<Setting> {
         match self {
+            Self::Rslock(setting)
+            | Self::Rlock(setting)
+            | Self::AsyncRedisLock(setting)
+            | Self::Distkit(setting) => Some(setting),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn name(self) -> String {
+        let name = match self {
             Self::Bare | Self::BareBlocking | Self::BareCluster => "bare commands",
             Self::BareAlone => "bare commands of one task",
-            Self::BareNagle => "bare, without TCP_NODELAY",
-            Self::BarePipeline => "a bare pipeline",
-            Self::SharedWrite => "a bare shared write",
             Self::ScriptPair => "two bare scripts",
             Self::Blpop => "BLPOP, without a lease",
             Self::BareQueue => "a bare queue",
-            Self::OwnScripts => "a bare client of our scripts",
-            Self::Tairlock | Self::TairlockCluster | Self::Polling | Self::Update => "tairlock",
+            Self::Tairlock | Self::TairlockCluster | Self::Update => "tairlock",
+            Self::Polling => "tairlock, without notifications",
             Self::TairlockSync => "tairlock-sync",
-            Self::Attribute => "tairlock, attribute",
+            Self::Attribute | Self::UpdateAttribute => "tairlock, attribute",
             Self::FirstRun => "tairlock, a first run",
             Self::OneReplica => "tairlock, with replicas(1)",
             Self::ConnectedReplicas => "tairlock, with connected_of(2)",
             Self::Replay => "tairlock, a replay",
-            Self::Rslock => "rslock",
-            Self::Rlock => "rlock",
+            Self::Rslock(_) => "rslock",
+            Self::Rlock(_) => "rlock",
             Self::Redlock => "redlock",
-            Self::AsyncRedisLock => "async-redis-lock",
-            Self::Distkit => "distkit",
+            Self::AsyncRedisLock(_) => "async-redis-lock",
+            Self::Distkit(_) => "distkit",
             Self::LuaIncr => "INCR in a script",
             Self::Excas => "EXCAS loop",
             Self::Watch => "WATCH loop",
+        };
+        match self.setting() {
+            Some(setting) => format!("{name}, {}", setting.name()),
+            None => name.into(),
         }
     }
 
@@ -108,10 +122,7 @@ impl Subject {
     }
 
     pub(crate) const fn is_other_library(self) -> bool {
-        matches!(
-            self,
-            Self::Rslock | Self::Rlock | Self::Redlock | Self::AsyncRedisLock | Self::Distkit
-        )
+        self.setting().is_some() || matches!(self, Self::Redlock)
     }
 
     /// Returns whether each caller needs a thread.
@@ -122,17 +133,14 @@ impl Subject {
     /// Connects to one server, a cluster or a quorum. Without a server, tairlock runs in memory.
     pub(crate) async fn connect(self, urls: &[String], ttl: Duration) -> Result<Arc<dyn Client>> {
         Ok(match self {
-            Self::Bare | Self::BareAlone | Self::BareNagle | Self::ScriptPair => {
-                let (nodelay, is_scripted) = (self != Self::BareNagle, self == Self::ScriptPair);
-                Arc::new(bare::Multiplexed::connect(urls, ttl, nodelay, is_scripted).await?)
+            Self::Bare | Self::BareAlone | Self::ScriptPair => {
+                let is_scripted = self == Self::ScriptPair;
+                Arc::new(bare::Multiplexed::connect(urls, ttl, is_scripted).await?)
             }
             Self::BareBlocking => Arc::new(bare::Pooled::connect(urls, ttl).await?),
             Self::BareCluster => Arc::new(bare::Sharded::connect(urls, ttl).await?),
-            Self::BarePipeline => Arc::new(batching::Pipelined::connect(&urls[0], ttl).await?),
-            Self::SharedWrite => Arc::new(batching::SharedWrite::connect(&urls[0]).await?),
-            Self::Blpop => Arc::new(bare::Blpop(bare::connect(&urls[0], true).await?)),
+            Self::Blpop => Arc::new(bare::Blpop(bare::connect(&urls[0]).await?)),
             Self::BareQueue => Arc::new(queue::Queue::connect(&urls[0], ttl).await?),
-            Self::OwnScripts => Arc::new(queue::OwnScripts::connect(&urls[0], ttl).await?),
             Self::Tairlock => Arc::new(own::Guards(own::connect(urls).await?, ttl)),
             Self::TairlockCluster => {
                 Arc::new(own::Guards(tairlock::Client::builder().cluster(urls).build().await?, ttl))
@@ -152,13 +160,18 @@ impl Subject {
             }
             Self::Replay => Arc::new(own::Once(own::connect(urls).await?, None)),
             Self::Update => Arc::new(own::Updates(own::connect(urls).await?)),
-            Self::Rslock => Arc::new(peers::Rslock::new(urls, ttl)),
+            Self::UpdateAttribute => Arc::new(own::UpdateAttribute(own::connect(urls).await?)),
+            Self::Rslock(setting) => Arc::new(peers::Rslock::new(urls, ttl, setting)?),
             Self::Redlock => Arc::new(peers::Redlock(redlock::RedLock::new(urls.to_vec()), ttl)),
-            Self::Rlock => Arc::new(peers::Rlock::connect(&urls[0], ttl).await?),
-            Self::AsyncRedisLock => Arc::new(peers::AsyncRedisLock::connect(&urls[0], ttl).await?),
-            Self::Distkit => Arc::new(peers::Distkit::connect(&urls[0], ttl).await?),
+            Self::Rlock(setting) => Arc::new(peers::Rlock::connect(&urls[0], ttl, setting).await?),
+            Self::AsyncRedisLock(setting) => {
+                Arc::new(peers::AsyncRedisLock::connect(&urls[0], ttl, setting).await?)
+            }
+            Self::Distkit(setting) => {
+                Arc::new(peers::Distkit::connect(&urls[0], ttl, setting).await?)
+            }
             Self::LuaIncr => Arc::new(counters::LuaIncr::connect(&urls[0]).await?),
-            Self::Excas => Arc::new(counters::Excas(bare::connect(&urls[0], true).await?)),
+            Self::Excas => Arc::new(counters::Excas(bare::connect(&urls[0]).await?)),
             Self::Watch => Arc::new(counters::Watch::new(&urls[0])),
         })
     }

@@ -1,4 +1,4 @@
-//! tairlock with its defaults, but for a longer wait.
+//! tairlock with its defaults. Only its guards wait longer.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -7,10 +7,10 @@ use std::{
 
 use anyhow::Result;
 use async_trait::async_trait;
-use tairlock::{Confirm, distributed_lock};
+use tairlock::{Confirm, distributed_lock, optimistic_retry};
 
 use super::{Client, POOL_SIZE, hold};
-use crate::section::{Mode, PERMITS, RATE, Section};
+use crate::section::{Mode, PERMITS, RATE, Section, work};
 
 const WAIT: Duration = Duration::from_secs(60);
 
@@ -31,7 +31,6 @@ impl Client for Guards {
         match section.mode {
             Mode::Exclusive => hold!(client.lock(key).ttl(ttl).wait(WAIT).acquire(), section),
             Mode::Read => hold!(client.rw_lock(key).ttl(ttl).wait(WAIT).read(), section),
-            Mode::Write => hold!(client.rw_lock(key).ttl(ttl).wait(WAIT).write(), section),
             Mode::Paced => {
                 let permit =
                     client.semaphore(key, RATE).permits(1).min_hold(Duration::from_secs(1));
@@ -115,6 +114,40 @@ impl Client for Updates {
     }
 
     async fn count(&self, key: &str) -> Result<Option<u64>> {
-        Ok(Some(self.0.versioned::<u64>(key).read().await?.map_or(0, |stored| stored.value)))
+        read_count(&self.0, key).await
     }
+}
+
+pub(super) struct UpdateAttribute(pub(super) tairlock::Client);
+
+#[optimistic_retry(key = "{key}", using = client)]
+async fn add_one(
+    #[value] count: &mut u64,
+    client: &tairlock::Client,
+    key: &str,
+    body: Duration,
+) -> Result<()> {
+    work(body).await?;
+    *count += 1;
+    Ok(())
+}
+
+#[async_trait]
+impl Client for UpdateAttribute {
+    async fn prepare(&self, key: &str, _: Mode) -> Result<()> {
+        self.0.versioned::<u64>(key).overwrite(&0).await?;
+        Ok(())
+    }
+
+    async fn call(&self, key: &str, section: &mut Section) -> Result<()> {
+        add_one(&self.0, key, section.length).await
+    }
+
+    async fn count(&self, key: &str) -> Result<Option<u64>> {
+        read_count(&self.0, key).await
+    }
+}
+
+async fn read_count(client: &tairlock::Client, key: &str) -> Result<Option<u64>> {
+    Ok(Some(client.versioned::<u64>(key).read().await?.map_or(0, |stored| stored.value)))
 }

@@ -6,27 +6,62 @@ use anyhow::{Result, bail};
 use async_trait::async_trait;
 use distkit::lock::{LockOptions, Mutex, RwLock};
 use redis::aio::ConnectionManager;
+use serde::{Deserialize, Serialize};
 
-use super::{Client, hold};
+use super::{Client, bare, hold};
 use crate::section::{Mode, Section};
 
-/// The pause between two attempts. The defaults are 50 to 200 ms, which would make their waits much longer.
-const RETRY: Duration = Duration::from_millis(2);
+/// How another library polls for a busy lock, and sends. It always waits without a limit.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+pub(crate) enum Setting {
+    /// The library's own pause of 50 to 200 ms, and Nagle's algorithm.
+    Defaults,
+    /// A pause of 2 ms, and Nagle's algorithm.
+    ShortPause,
+    /// A pause of 1 ms, and `TCP_NODELAY`.
+    Tuned,
+}
+
+impl Setting {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Defaults => "defaults",
+            Self::ShortPause => "2 ms",
+            Self::Tuned => "tuned",
+        }
+    }
+
+    const fn pause(self) -> Option<Duration> {
+        match self {
+            Self::Defaults => None,
+            Self::ShortPause => Some(Duration::from_millis(2)),
+            Self::Tuned => Some(Duration::from_millis(1)),
+        }
+    }
+
+    fn open(self, url: &str) -> Result<redis::Client> {
+        bare::open(url, self == Self::Tuned)
+    }
+}
 
 pub(super) struct Rslock(rslock::LockManager, Duration);
 
 impl Rslock {
-    pub(super) fn new(urls: &[String], ttl: Duration) -> Self {
-        let mut manager = rslock::LockManager::new(urls.to_vec());
-        manager.set_retry(u32::MAX, RETRY);
-        Self(manager, ttl)
+    pub(super) fn new(urls: &[String], ttl: Duration, setting: Setting) -> Result<Self> {
+        let clients = urls.iter().map(|url| setting.open(url)).collect::<Result<_>>()?;
+        let mut manager = rslock::LockManager::from_clients(clients);
+        if setting != Setting::Defaults {
+            // rslock draws whole milliseconds below this bound, so with 1 ms it would never pause.
+            manager.set_retry(u32::MAX, Duration::from_millis(2));
+        }
+        Ok(Self(manager, ttl))
     }
 }
 
 #[async_trait]
 impl Client for Rslock {
     async fn call(&self, key: &str, section: &mut Section) -> Result<()> {
-        let lock = self.0.lock(key, self.1).await?;
+        let lock = self.0.acquire_no_guard(key, self.1).await?;
         section.run().await?;
         self.0.unlock(&lock).await;
         Ok(())
@@ -46,10 +81,14 @@ impl Client for Redlock {
 pub(super) struct Rlock(rlock::async_lock::RLock, rlock::AcquireOptions);
 
 impl Rlock {
-    pub(super) async fn connect(url: &str, ttl: Duration) -> Result<Self> {
-        let options = rlock::AcquireOptions::builder().ttl(ttl).retry_interval(RETRY);
+    pub(super) async fn connect(url: &str, ttl: Duration, setting: Setting) -> Result<Self> {
+        let mut options = rlock::AcquireOptions::builder().ttl(ttl);
+        if let Some(pause) = setting.pause() {
+            options = options.retry_interval(pause);
+        }
         let options = options.renewal_mode(rlock::RenewalMode::Interval(ttl / 3)).build()?;
-        Ok(Self(rlock::async_lock::RLock::new(url).await?, options))
+        let address = setting.open(url)?.get_connection_info().clone();
+        Ok(Self(rlock::async_lock::RLock::new(address).await?, options))
     }
 }
 
@@ -60,7 +99,6 @@ impl Client for Rlock {
         match section.mode {
             Mode::Exclusive => hold!(client.acquire_mutex_with_options(key, options), section),
             Mode::Read => hold!(client.acquire_read_with_options(key, options), section),
-            Mode::Write => hold!(client.acquire_write_with_options(key, options), section),
             Mode::Permit | Mode::Paced => bail!("rlock has no semaphore"),
         }
     }
@@ -69,9 +107,12 @@ impl Client for Rlock {
 pub(super) struct AsyncRedisLock(async_redis_lock::Locker, async_redis_lock::Options);
 
 impl AsyncRedisLock {
-    pub(super) async fn connect(url: &str, ttl: Duration) -> Result<Self> {
-        let options = async_redis_lock::Options::new().retry(RETRY).timeout(None);
-        let locker = async_redis_lock::Locker::from_redis_url(url).await?;
+    pub(super) async fn connect(url: &str, ttl: Duration, setting: Setting) -> Result<Self> {
+        let mut options = async_redis_lock::Options::new().timeout(None);
+        if let Some(pause) = setting.pause() {
+            options = options.retry(pause);
+        }
+        let locker = async_redis_lock::Locker::from_client(setting.open(url)?).await?;
         Ok(Self(locker, options.ttl(ttl).extend(ttl / 3)))
     }
 }
@@ -83,24 +124,26 @@ impl Client for AsyncRedisLock {
     }
 }
 
-pub(super) struct Distkit(ConnectionManager, Duration);
+pub(super) struct Distkit(ConnectionManager, Duration, Setting);
 
 impl Distkit {
-    pub(super) async fn connect(url: &str, ttl: Duration) -> Result<Self> {
-        Ok(Self(redis::Client::open(url)?.get_connection_manager().await?, ttl))
+    pub(super) async fn connect(url: &str, ttl: Duration, setting: Setting) -> Result<Self> {
+        Ok(Self(setting.open(url)?.get_connection_manager().await?, ttl, setting))
     }
 }
 
 #[async_trait]
 impl Client for Distkit {
     async fn call(&self, key: &str, section: &mut Section) -> Result<()> {
-        let options =
+        let mut options =
             LockOptions::builder(distkit::DistkitRedisKey::new(key.into())?, self.0.clone());
-        let options = options.ttl(self.1).retry_interval(RETRY).build();
+        if let Some(pause) = self.2.pause() {
+            options = options.retry_interval(pause);
+        }
+        let options = options.ttl(self.1).build();
         match section.mode {
             Mode::Exclusive => hold!(Mutex::new(options).lock(), section),
             Mode::Read => hold!(RwLock::new(options).read(), section),
-            Mode::Write => hold!(RwLock::new(options).write(), section),
             Mode::Permit | Mode::Paced => bail!("distkit has no semaphore"),
         }
     }

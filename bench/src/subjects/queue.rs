@@ -1,16 +1,10 @@
-//! The floors of waiting with leases: two scripts and a message, on a client that does nothing else.
+//! The floor of waiting with leases: two scripts and a message, on a client that does nothing else.
 
-use std::{sync::OnceLock, time::Duration};
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use async_trait::async_trait;
-use redis::{AsyncConnectionConfig, Cmd, PushInfo, Value, aio::MultiplexedConnection, cmd};
-use tairlock_core::{
-    Key, Permits, Token, Ttl,
-    dialect::{Capabilities, Exchange},
-    driver::redis::command,
-    op::{EnterMode, Op, PubSubChannel, QueueEntry},
-};
+use redis::{AsyncConnectionConfig, PushInfo, aio::MultiplexedConnection, cmd};
 use tokio::sync::{Mutex, mpsc};
 
 use super::{
@@ -79,78 +73,5 @@ impl Client for Queue {
         }
         section.run().await?;
         check(&on(leave).query_async(&mut connection).await?)
-    }
-}
-
-/// The reply of *leave* that has only deleted the key. A second one makes the offer.
-const RELEASED_WITH_GAP: i64 = 4;
-
-/// The same client with the scripts of tairlock. Its commands are encoded once, so the difference is the server's work.
-pub(super) struct OwnScripts {
-    queue: Queue,
-    commands: OnceLock<[Cmd; 2]>,
-}
-
-impl OwnScripts {
-    pub(super) async fn connect(url: &str, ttl: Duration) -> Result<Self> {
-        Ok(Self { queue: Queue::connect(url, ttl).await?, commands: OnceLock::new() })
-    }
-
-    /// Returns the operations that enter and leave.
-    fn operations(&self, key: &str, mode: Mode) -> Result<[Op; 2]> {
-        let Queue { channel, ttl, .. } = &self.queue;
-        let permits = (mode == Mode::Permit).then(|| Permits::of_semaphore(PERMITS, 1));
-        #[allow(deprecated, reason = "`--beside` builds this against releases with only this name")]
-        let (key, token) = (Key::new(key)?, Token::from_bytes(channel).with_permits(permits));
-        let channel = PubSubChannel { name: channel.as_bytes().into(), is_sharded: false };
-        let entry = QueueEntry::without_queue(&key, &token, Ttl::new(*ttl)?, None);
-        let entry = QueueEntry { mode: EnterMode::Join(None), channel: Some(channel), ..entry };
-        Ok([Op::Enter(entry), Op::Leave { key, token, retain: None }])
-    }
-}
-
-#[async_trait]
-impl Client for OwnScripts {
-    async fn prepare(&self, key: &str, mode: Mode) -> Result<()> {
-        // An exchange sends a script that the server does not have.
-        for op in self.operations(key, mode)? {
-            let capabilities = Capabilities::default();
-            let mut exchange = Exchange::new(&op, &capabilities);
-            loop {
-                let sent = command(&exchange.next_batch()[0]);
-                let reply = self.queue.connection.clone().send_packed_command(&sent).await?;
-                if let Some(response) =
-                    exchange.on_replies(vec![tairlock_core::driver::redis::reply(reply)])
-                {
-                    response?;
-                    break;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    async fn call(&self, key: &str, section: &mut Section) -> Result<()> {
-        if self.commands.get().is_none() {
-            let encode =
-                |op| command(&Exchange::new(&op, &Capabilities::default()).next_batch()[0]);
-            _ = self.commands.set(self.operations(key, section.mode)?.map(encode));
-        }
-        let ([enter, leave], mut connection) =
-            (self.commands.wait(), self.queue.connection.clone());
-        let is_queued = |reply| matches!(reply, Value::Array(parts) if parts.len() == 4);
-        let mut messages = self.queue.messages.lock().await;
-        // A hint for the last call would cost this one a command.
-        while messages.try_recv().is_ok() {}
-        while is_queued(enter.query_async(&mut connection).await?) {
-            messages.recv().await;
-        }
-        section.run().await?;
-        let left: i64 = leave.query_async(&mut connection).await?;
-        ensure!(left > 0, "the lock was lost");
-        if left == RELEASED_WITH_GAP {
-            leave.exec_async(&mut connection).await?;
-        }
-        Ok(())
     }
 }
