@@ -116,9 +116,14 @@ impl Cluster {
             .take(PRIMARIES)
             .map(|link| cluster(&["MYID"]).query(link))
             .collect::<Result<_, _>>()?;
-        for (link, id) in links.iter_mut().skip(PRIMARIES).zip(&ids) {
-            // Refused until the primary is known.
+        for ((at, link), id) in links.iter_mut().enumerate().skip(PRIMARIES).zip(&ids) {
+            // Refused until the primary is known. Both nodes may have dropped their first handshake.
+            let mut met = Instant::now();
             wait_until("a node knows its primary", || {
+                if met.elapsed() > MEET_AGAIN {
+                    self.meet_others(at, link).map_err(|error| error.to_string())?;
+                    met = Instant::now();
+                }
                 cluster(&["REPLICATE", id]).exec(link).map_err(|error| error.to_string())
             })?;
         }
