@@ -156,7 +156,8 @@ fn refused_claim_leaves_the_pauses() {
         writers.iter_mut().min_by_key(|writer| writer.due).unwrap().step(&mut server);
     }
     let attempts = writers[1].update.update.summary().writes;
-    assert!((6..40).contains(&attempts), "{attempts}");
+    // The first 24 follow each other at once.
+    assert!((30..50).contains(&attempts), "{attempts}");
 }
 
 #[test]
