@@ -2,11 +2,16 @@
 
 use std::time::Duration;
 
-use crate::{ConfigError, Error, Key, proto::Backoff, time::Timestamp};
+use crate::{ConfigError, Error, Key, op::Claim, proto::Backoff, time::Timestamp};
 
 /// The upper bounds of the first pause and of the later ones.
 const FIRST_PAUSE: Duration = Duration::from_millis(24);
 pub(super) const LONGEST_PAUSE: Duration = Duration::from_millis(48);
+/// The number of attempts after which an update that pauses makes a claim.
+pub(super) const ATTEMPTS_BEFORE_CLAIM: u32 = 4;
+/// The life of the claim of an update that waits for no slice: for each conflict, and at most.
+const NOTICE_PER_CONFLICT: Duration = Duration::from_millis(4);
+const LONGEST_NOTICE: Duration = Duration::from_millis(128);
 
 /// The pauses between the attempts of one update.
 ///
@@ -67,6 +72,15 @@ impl RetryBudget {
         }
         let pauses = ConflictPauses::new(seed);
         Ok(Self { pauses, attempts, conflicts: 0, began: now, deadline: now + timeout })
+    }
+
+    /// Returns the claim that makes updates of a single value pause, if this body keeps losing.
+    ///
+    /// Its slice is as short as can be, so that a crowd of such bodies adds little to the key's TTL.
+    pub(crate) fn claim(&self) -> Option<Claim> {
+        let notice = (NOTICE_PER_CONFLICT * self.conflicts).min(LONGEST_NOTICE);
+        (self.conflicts >= ATTEMPTS_BEFORE_CLAIM)
+            .then_some(Claim { notice, length: Duration::ZERO })
     }
 
     /// Records a conflict of `key`, and returns the time of the next run.

@@ -127,7 +127,7 @@ impl Update {
             options,
             caller: None,
             terms: Terms::new(request, options.runtime),
-            attempts: Attempts { used: 0, max: request.attempts },
+            attempts: Attempts { used: 0, max: request.attempts, timeout: request.timeout },
             began: now,
             deadline: now + request.timeout,
             random: SplitMix64(seed).fork(),

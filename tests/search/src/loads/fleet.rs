@@ -150,7 +150,8 @@ impl Fleet {
 
     async fn call(self: Rc<Self>, client: usize, value: usize, time: Duration) {
         let began = now();
-        let has_collapsed = self.load.subject == Subject::Bare && self.backlog.get() >= MAX_BACKLOG;
+        let is_bare = self.load.roles[client].subject == Subject::Bare;
+        let has_collapsed = is_bare && self.backlog.get() >= MAX_BACKLOG;
         self.backlog.update(|it| it + 1);
         let is_served = !has_collapsed && self.instances[client].call(value, time).await;
         self.backlog.update(|it| it - 1);

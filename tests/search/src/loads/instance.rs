@@ -13,7 +13,7 @@ use tairlock_offline::world::{now, random, sleep};
 
 use super::{
     link::Link,
-    load::{Load, Subject},
+    load::{Load, Role, Subject},
 };
 use crate::client::{Host, Runtime, Setup};
 
@@ -21,8 +21,7 @@ pub struct Instance {
     pub client: Client,
     link: Link,
     number: usize,
-    subject: Subject,
-    max_attempts: u32,
+    role: Role,
     guard: Option<LockGuard>,
     /// The number of bodies that have run.
     pub bodies: Cell<u64>,
@@ -35,19 +34,18 @@ impl Instance {
         let host = Host::new(Setup::PLAIN, random(|it| it.next())).on(runtime);
         let built = __simulated_client(Client::builder(), Arc::new(host), Arc::new(link.clone()));
         let (client, _) = built.expect("valid options");
-        let subject = load.subject;
-        let max_attempts = load.roles[number].max_attempts;
+        let role = load.roles[number];
         let mut guard = None;
-        if subject == Subject::Guarded {
+        if role.subject == Subject::Guarded {
             let lock = client.lock(format!("{{stock}}:lock:{number}"));
             guard = Some(lock.acquire().await.expect("a free lock"));
         }
-        Self { client, link, number, subject, max_attempts, guard, bodies: Cell::new(0) }
+        Self { client, link, number, role, guard, bodies: Cell::new(0) }
     }
 
     /// Adds one to `value`, with a body that takes `time`. Returns whether that has succeeded.
     pub async fn call(&self, value: usize, time: Duration) -> bool {
-        let result = match self.subject {
+        let result = match self.role.subject {
             Subject::Update => self.update(value, time).await,
             Subject::MultiKey => Box::pin(self.update_two(value, self.number, time)).await,
             Subject::Guarded => {
@@ -68,7 +66,10 @@ impl Instance {
     }
 
     #[optimistic_retry(
-        key = "{{stock}}:{value}", max_attempts = self.max_attempts, using = self.client
+        key = "{{stock}}:{value}",
+        max_attempts = self.role.max_attempts,
+        timeout = self.role.timeout,
+        using = self.client
     )]
     async fn update(
         &self,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tairlock_core::value::DEFAULT_ATTEMPTS;
+use tairlock_core::value::{DEFAULT_ATTEMPTS, DEFAULT_TIMEOUT};
 
 use crate::ms;
 
@@ -26,7 +26,9 @@ pub struct Role {
     pub round_trip: Duration,
     /// The mean time of a body.
     pub body: Duration,
+    pub subject: Subject,
     pub max_attempts: u32,
+    pub timeout: Duration,
 }
 
 /// The way in which a call adds one.
@@ -53,7 +55,6 @@ pub enum Target {
 #[derive(Clone, Debug)]
 pub struct Load {
     pub roles: Vec<Role>,
-    pub subject: Subject,
     /// The number of values, whose popularity follows Zipf's law.
     pub values: usize,
     pub may_claim: bool,
@@ -87,11 +88,12 @@ impl Load {
             arrivals,
             round_trip: us(700),
             body: Duration::ZERO,
+            subject: Subject::Update,
             max_attempts: DEFAULT_ATTEMPTS,
+            timeout: DEFAULT_TIMEOUT,
         };
         Self {
             roles: vec![role; clients],
-            subject: Subject::Update,
             values: 1,
             may_claim: true,
             is_blocking: false,
@@ -115,6 +117,11 @@ impl Load {
 
     pub fn max_attempts(mut self, count: u32) -> Self {
         self.roles.iter_mut().for_each(|role| role.max_attempts = count);
+        self
+    }
+
+    pub fn subject(mut self, subject: Subject) -> Self {
+        self.roles.iter_mut().for_each(|role| role.subject = subject);
         self
     }
 

@@ -29,7 +29,7 @@ impl Row {
             let runs: Vec<_> = seeds.clone().map(|seed| Fleet::play(load.clone(), seed)).collect();
             Figures::of(load, &runs)
         };
-        let bare = Load { subject: Subject::Bare, ..load.clone() };
+        let bare = load.clone().subject(Subject::Bare);
         let bare_p99 = load.target.map(|_| measure(&bare).p99);
         Self { name: name.into(), figures: measure(load), bare_p99 }
     }

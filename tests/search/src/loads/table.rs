@@ -28,8 +28,8 @@ pub fn loads() -> Vec<(String, Load)> {
     });
     vary("no claims", &both, &|it| Load { may_claim: false, target: None, ..it });
     let unshared = ["4 at 500", "32 at 800", "32 at 1200", "64 loop, think 2 ms"];
-    vary("multi-key", &unshared, &|it| Load { subject: Subject::MultiKey, target: None, ..it });
-    vary("guarded", &unshared[..1], &|it| Load { subject: Subject::Guarded, target: None, ..it });
+    vary("multi-key", &unshared, &|it| Load { target: None, ..it.subject(Subject::MultiKey) });
+    vary("guarded", &unshared[..1], &|it| Load { target: None, ..it.subject(Subject::Guarded) });
     all
 }
 
@@ -39,6 +39,13 @@ fn plain_loads() -> Vec<(&'static str, Load)> {
     let away = |micros| move |role: &mut Role| role.round_trip = us(micros);
     let slow = |millis| move |role: &mut Role| role.body = ms(millis);
     let rare = |role: &mut Role| role.arrivals = Arrivals::Random(0.5);
+    let foreign =
+        |role: &mut Role| *role = nonstop(1).round_trip(us(200)).subject(Subject::Bare).roles[0];
+    let multi_key =
+        |role: &mut Role| *role = random(1, 3).body(ms(3)).subject(Subject::MultiKey).roles[0];
+    let hurried = |role: &mut Role| {
+        *role = Role { timeout: ms(75), ..random(1, 10).round_trip(us(2_200)).roles[0] }
+    };
     let long = ms(20_000);
     vec![
         ("4 at 500", random(4, 500).target(Target::NearBare)),
@@ -73,6 +80,9 @@ fn plain_loads() -> Vec<(&'static str, Load)> {
         ),
         ("4 at 500, burst", Load { burst: 2_000, ..random(4, 500) }),
         ("32 at 300, burst", Load { burst: 1_000, ..random(32, 300) }),
+        ("1 at 20, beside a bare loop", random(2, 40).but_one(foreign).lasting(ms(1_200))),
+        ("4 at 1200, beside 3 multi-key", random(5, 1_500).but_one(multi_key).lasting(long / 2)),
+        ("1 at 10, timeout 75 ms, beside a loop", nonstop(2).but_one(hurried)),
         ("1 loop", nonstop(1).round_trip(us(200))),
         ("2 loop", nonstop(2)),
         ("4 loop", nonstop(4)),

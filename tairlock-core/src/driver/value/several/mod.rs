@@ -22,8 +22,10 @@ use crate::{
         limited::{Waits, wait_for_place},
         workload::RunningUpdate,
     },
+    key::slot::claim_key,
+    op::Op,
     proto::{
-        CacheEntry, RetryBudget, UpdateResult, UpdateSummary, ValueAccess,
+        CacheEntry, RetryBudget, SingleRequest, UpdateResult, UpdateSummary, ValueAccess,
         limiter::Place,
         value::{
             transaction::TransactionOutcome,
@@ -224,9 +226,20 @@ impl SeveralValues {
         self.summary.conflicts += 1;
         let now = client.state.clock.now();
         self.read_at = self.spend_attempt(&found, now)?;
+        if self.read_at > now {
+            self.claim(client, &found).await;
+        }
         // After a pause, the values that came with the conflict would be outdated.
         (self.stored, self.is_replicated) = ((self.read_at <= now).then_some(found), false);
         Ok(false)
+    }
+
+    /// Asks the other writers of the value that has changed to leave gaps, by a claim.
+    async fn claim(&self, client: &ClientCore, found: &[Option<StoredValue>]) {
+        let Some((key, claim)) = self.changed_key(found).zip(self.budget.claim()) else { return };
+        let timeout = client.state.timeouts.response.min(max_delay(self.first().timeout));
+        // A claim is a hint, so its error fails no update.
+        _ = client.run(SingleRequest::new(Op::Claim(claim_key(&key), claim), timeout, false)).await;
     }
 
     /// Ends an update that writes nothing, once the replicas have the values that its result rests on. Returns `false` if they

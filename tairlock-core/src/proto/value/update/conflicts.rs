@@ -12,7 +12,10 @@ use std::{ops::Range, time::Duration};
 
 use super::group::Attempts;
 use crate::{
-    op::Claim, proto::value::pause::ConflictPauses, time::Timestamp, token::random::SplitMix64,
+    op::Claim,
+    proto::value::pause::{ATTEMPTS_BEFORE_CLAIM, ConflictPauses},
+    time::Timestamp,
+    token::random::SplitMix64,
     value::DEFAULT_TIMEOUT,
 };
 
@@ -23,8 +26,6 @@ const TIME_BEFORE_PAUSE: Duration = Duration::from_millis(50);
 /// The time after its slice for which a client still pauses. Updates that pause also claim, so a
 /// longer time would keep a fleet pausing after its burst has ended.
 const AFTER_SLICE: Duration = Duration::from_millis(150);
-/// The number of attempts after which an update that pauses claims a slice.
-const ATTEMPTS_BEFORE_CLAIM: u32 = 4;
 /// The number of attempts after which an update saves its remaining ones for its slice.
 const ATTEMPTS_BEFORE_WAIT: u32 = 32;
 /// The attempts that count as a slice in vain. An update loses attempts behind older ones too, and
@@ -103,7 +104,7 @@ struct Loser {
     sequence: u64,
     /// The time of its first conflict.
     since: Timestamp,
-    attempts: u32,
+    attempts: Attempts,
     /// The number of slices that it has claimed.
     claims: u32,
 }
@@ -154,13 +155,12 @@ impl Conflicts {
     ) -> Duration {
         self.end_attempt(now);
         self.contended_until = now + RECENT;
-        let loser =
-            self.loser.get_or_insert(Loser { sequence, since: now, attempts: 0, claims: 0 });
-        loser.attempts = attempts.used;
-        // The later half of the attempts must last until a slice begins.
+        let loser = self.loser.get_or_insert(Loser { sequence, since: now, attempts, claims: 0 });
+        loser.attempts = attempts;
+        // The later half of the attempts, and nearly all of a short timeout, are needed for a slice.
         let is_ordinary_race = attempts.used < ATTEMPTS_BEFORE_PAUSE
             && attempts.used <= attempts.max / 2
-            && now.since(loser.since) < TIME_BEFORE_PAUSE;
+            && now.since(loser.since) < TIME_BEFORE_PAUSE.min(attempts.timeout / 50);
         let needs_slice =
             attempts.used >= ATTEMPTS_BEFORE_CLAIM || self.is_nonstop() && self.slice.is_some();
         let new = || ConflictPauses::new(random.next());
@@ -247,14 +247,20 @@ impl Conflicts {
     fn instead_of(&mut self, pause: Duration, now: Timestamp) -> Option<ClaimUse> {
         let (is_nonstop, shortest) = (self.is_nonstop(), self.shortest_slice());
         let loser = self.loser.as_mut()?;
-        let waits = is_nonstop || loser.attempts >= ATTEMPTS_BEFORE_WAIT;
+        let Attempts { used, max, timeout } = loser.attempts;
+        let is_nearly_exhausted = used >= ATTEMPTS_BEFORE_PAUSE && loser.attempts.left() <= max / 5;
+        let waits = is_nonstop || used >= ATTEMPTS_BEFORE_WAIT;
         let limit = if waits { Timestamp::NEVER } else { now + pause };
         Some(match &self.slice {
             Some(slice) if now < slice.time.start => ClaimUse::Wait(slice.write_time(limit)),
+            // The winner ignores claims, as another program does. The last attempts may outlast it.
+            Some(slice) if now < slice.time.end && is_nearly_exhausted => {
+                ClaimUse::Wait(now + timeout / 10)
+            }
             Some(slice) if now + OVERLAP < slice.time.end => ClaimUse::Wait(now + OVERLAP),
             _ => {
                 // The last slices were too short, or a writer that rarely looks for claims has missed them.
-                let growth = 1 << loser.claims.max(loser.attempts / ATTEMPTS_PER_CLAIM).min(3);
+                let growth = 1 << loser.claims.max(used / ATTEMPTS_PER_CLAIM).min(3);
                 loser.claims += 1;
                 let length = (shortest * growth).min(MAX_SLICE);
                 let room = Claim::MAX_AHEAD - length - FIRST_NOTICE;

@@ -62,6 +62,8 @@ pub(super) struct Attempts {
     /// The number of copies that the caller was given, whatever became of its changes.
     pub(super) used: u32,
     pub(super) max: u32,
+    /// The time for all of them.
+    pub(super) timeout: Duration,
 }
 
 impl Attempts {

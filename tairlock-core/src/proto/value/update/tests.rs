@@ -42,7 +42,7 @@ fn lose_twice(
     now: Timestamp,
 ) -> (Timestamp, Option<ClaimUse>) {
     let mut random = SplitMix64(1);
-    let attempts = Attempts { used, max: used + 1 };
+    let attempts = Attempts { used, max: 2 * used - 1, timeout: ms(5_000) };
     assert!(
         conflicts
             .on_conflict(0, Attempts { used: used - 1, ..attempts }, &mut random, now - attempt)
@@ -65,7 +65,7 @@ fn write_nonstop(conflicts: &mut Conflicts, updates: u32, now: Timestamp) -> Opt
 /// Loses one `attempt` after the other from the time `from` on, and returns how many precede a pause.
 fn attempts_before_pause(conflicts: &mut Conflicts, max: u32, attempt: Duration, from: u64) -> u32 {
     let pauses = |used: &u32| {
-        let attempts = Attempts { used: *used, max };
+        let attempts = Attempts { used: *used, max, timeout: ms(5_000) };
         !conflicts
             .on_conflict(0, attempts, &mut SplitMix64(1), at(from) + attempt * *used)
             .is_zero()
@@ -87,6 +87,33 @@ fn update_retries_at_once_within_its_attempts_and_its_time() {
     ] {
         let found = attempts_before_pause(&mut Conflicts::default(), max, ms(attempt), 0);
         assert_eq!(found, expected, "of {max} attempts that take {attempt} ms");
+    }
+}
+
+#[test]
+fn update_with_a_short_timeout_pauses_early() {
+    for (timeout, pauses) in [(100, true), (101, false)] {
+        let mut conflicts = Conflicts::default();
+        let attempts = Attempts { used: 2, max: 64, timeout: ms(timeout) };
+        let mut lose = |now| conflicts.on_conflict(0, attempts, &mut SplitMix64(1), at(now));
+        assert_eq!([0, 2].map(|now| !lose(now).is_zero()), [false, pauses], "{timeout} ms");
+    }
+}
+
+#[test]
+fn update_that_loses_in_its_slice_spreads_its_last_attempts() {
+    for (used, max, wait) in [(51, 64, ms(1) / 2), (52, 64, ms(500)), (8, 10, ms(1) / 2)] {
+        let mut conflicts = Conflicts::default();
+        conflicts.on_claimed(ClaimOutcome::Slice(slice(ms(100))));
+        let attempts = Attempts { used, max, timeout: ms(5_000) };
+        for _ in 0..2 {
+            conflicts.on_conflict(0, attempts, &mut SplitMix64(1), at(101));
+        }
+        let step = conflicts.claim_use(0, at(101));
+        assert!(
+            matches!(step, Some(ClaimUse::Wait(it)) if it == at(101) + wait),
+            "{used}: {step:?}"
+        );
     }
 }
 
@@ -271,7 +298,7 @@ fn write_waits_for_its_slice_or_else_its_pause() {
 fn value_is_contended_until_a_commit_and_for_a_moment_after_its_conflict() {
     let mut conflicts = Conflicts::default();
     assert!(!conflicts.is_contended(at(0)));
-    conflicts.on_conflict(0, Attempts { used: 1, max: 64 }, &mut SplitMix64(0), at(0));
+    conflicts.on_conflict(0, Attempts::default(), &mut SplitMix64(0), at(0));
     assert!(conflicts.is_contended(at(5_000)));
     conflicts.on_committed(at(10));
     assert_eq!([499, 500].map(|now| conflicts.is_contended(at(now))), [true, false]);
