@@ -42,9 +42,13 @@ impl Row {
             Target::AtMost(time) => time.as_secs_f64() * 1e3,
         });
         let has_no_conflicts = load.roles.len() == 1;
+        // Eight runs cannot show the spread of rarer failures: in a crowd, the baseline has them on
+        // other seeds, and would break its own limit.
+        let rare_failures = before.rate * load.lasts.as_secs_f64() / 20_000.0;
+        let most_failed = before.most_failed.max(rare_failures);
         let checks = [
             (target.is_some_and(|it| now.p99 > it), "p99 misses its target"),
-            (now.failed > before.most_failed, "more calls fail than in the baseline's worst run"),
+            (now.failed > most_failed, "more calls fail than in the baseline's worst run"),
             (
                 !load.has_split_median && now.p50 > 1.25 * before.p50,
                 "p50 is above 1.25 times the baseline's",

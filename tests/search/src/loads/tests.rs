@@ -22,7 +22,7 @@ fn row_beyond_a_limit_is_rejected() {
     assert_eq!(with(usual).objections(&load, &usual), [""; 0]);
     for (worse, objection) in [
         (Row { bare_p99: Some(usual.p99 / 1.6), ..row.clone() }, "target"),
-        (with(Figures { failed: 0.1, ..usual }), "fail"),
+        (with(Figures { failed: 0.125, ..usual }), "fail"),
         (with(Figures { p50: usual.p50 * 1.3, ..usual }), "p50"),
         (with(Figures { p99: usual.p99 * 1.3, ..usual }), "p99 is"),
         (with(Figures { rate: usual.rate * 0.89, ..usual }), "rate"),
