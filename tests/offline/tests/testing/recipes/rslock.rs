@@ -1,4 +1,5 @@
 //! The translations of rslock's calls, from `docs/guide/migration.md`, beside an old instance.
+#![allow(clippy::print_stdout, reason = "the examples of the guide print")]
 
 use tairlock::{Error, testing::TestStore};
 
