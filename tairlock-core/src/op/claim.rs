@@ -14,6 +14,8 @@ pub struct Claim {
 impl Claim {
     /// The time by which every slice ends. A claim of a later one is refused.
     pub(crate) const MAX_AHEAD: Duration = Duration::from_secs(1);
+    /// The shortest timeout of a request about claims. A timeout costs a blocking client its connection.
+    pub(crate) const MIN_TIMEOUT: Duration = Duration::from_millis(100);
 
     /// Returns the claim in whole milliseconds, as a server has them. A slice gets up to one more, because timers are late.
     #[must_use]

@@ -1,4 +1,4 @@
-//! Claims of slices of time: the script and the embedded store give the same answers.
+//! Claims of slices of time: the script and the embedded store give the same answers, and an ACL may deny them.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,8 @@ use tairlock_core::{
     op::{Claim, Op, Response},
     time::Timestamp,
 };
-use tairlock_tests::{Server, exchange::send};
+use tairlock_sync::{Client, Values};
+use tairlock_tests::{HANG_TIMEOUT, Proxy, Server, exchange::send};
 
 const NOW: Timestamp = Timestamp::from_nanos(1 << 50);
 
@@ -58,4 +59,28 @@ fn claim_is_refused_beyond_a_second() {
         let ttl: i64 = redis::cmd("PTTL").arg("foreign").query(&mut cli).expect("a TTL");
         assert_eq!(ttl, -1, "the key of another program stays");
     }
+}
+
+/// Each denied command is an entry in the server's ACL log.
+#[test]
+fn multi_key_updates_repeat_no_denied_claim() {
+    let server = Server::redis7().start().expect("a server");
+    let mut rules = redis::cmd("ACL");
+    rules.arg(&["SETUSER", "default", "resetkeys", "~a", "~b"]);
+    rules.exec(&mut server.cli()).expect("a user without the key of claims");
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let client = Client::connect(&*proxy.url()).expect("a client");
+    let winner = Client::connect(&*server.url()).expect("a client").versioned::<u64>("b");
+    let claims_of_an_update = || {
+        proxy.clear();
+        let value = |key: &str| client.versioned::<u64>(key).default(0).timeout(HANG_TIMEOUT);
+        let mut conflicts = 0..6;
+        let updated = Values::new((value("a"), value("b"))).update(|(a, _)| {
+            *a += 1;
+            conflicts.next().map(|it| winner.overwrite(&it)).transpose()
+        });
+        updated.expect("the seventh attempt wins");
+        proxy.texts().iter().filter(|text| text.contains(":tairlock:claim:b")).count()
+    };
+    assert_eq!([claims_of_an_update(), claims_of_an_update()], [1, 0]);
 }

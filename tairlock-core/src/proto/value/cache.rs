@@ -110,6 +110,15 @@ impl CacheEntry {
         lock_ignoring_poison(&self.queue).observe(seen);
     }
 
+    /// Returns whether the server has denied a request about the value's claims.
+    pub(crate) fn is_claim_refused(&self) -> bool {
+        lock_ignoring_poison(&self.queue).is_claim_refused()
+    }
+
+    pub(crate) fn on_claim_refused(&self) {
+        lock_ignoring_poison(&self.queue).on_claim_refused();
+    }
+
     /// Changes the queue of updates, and wakes the callers whom the change concerns.
     pub(super) fn with_queue<R>(&self, change: impl FnOnce(&mut UpdateQueue) -> R) -> R {
         let mut queue = lock_ignoring_poison(&self.queue);

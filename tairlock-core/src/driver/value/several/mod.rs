@@ -23,7 +23,7 @@ use crate::{
         workload::RunningUpdate,
     },
     key::slot::claim_key,
-    op::Op,
+    op::{Claim, Op},
     proto::{
         CacheEntry, RetryBudget, SingleRequest, UpdateResult, UpdateSummary, ValueAccess,
         limiter::Place,
@@ -236,10 +236,15 @@ impl SeveralValues {
 
     /// Asks the other writers of the value that has changed to leave gaps, by a claim.
     async fn claim(&self, client: &ClientCore, found: &[Option<StoredValue>]) {
-        let Some((key, claim)) = self.changed_key(found).zip(self.budget.claim()) else { return };
-        let timeout = client.state.timeouts.response.min(max_delay(self.first().timeout));
+        let value = self.changed(found).filter(|value| !value.is_claim_refused());
+        let Some((value, claim)) = value.zip(self.budget.claim()) else { return };
+        let timeout = max_delay(self.first().timeout).max(Claim::MIN_TIMEOUT);
+        let timeout = timeout.min(client.state.timeouts.response);
+        let request = SingleRequest::new(Op::Claim(claim_key(value.key()), claim), timeout, false);
         // A claim is a hint, so its error fails no update.
-        _ = client.run(SingleRequest::new(Op::Claim(claim_key(&key), claim), timeout, false)).await;
+        if client.run(request).await.is_err_and(|error| error.is_denied()) {
+            value.on_claim_refused();
+        }
     }
 
     /// Ends an update that writes nothing, once the replicas have the values that its result rests on. Returns `false` if they
@@ -251,7 +256,7 @@ impl SeveralValues {
             let read = Transaction::read(self.keys(), None);
             let outcome = self.send(client, read, self.confirm).await?;
             let found = self.found(outcome, Operation::Read)?.unwrap_or_default();
-            if self.changed_key(&found).is_some() {
+            if self.changed(&found).is_some() {
                 self.spend_attempt(&found, client.state.clock.now())?;
                 (self.stored, self.is_replicated) = (Some(found), true);
                 return Ok(false);
@@ -283,15 +288,15 @@ impl SeveralValues {
         found: &[Option<StoredValue>],
         now: Timestamp,
     ) -> Result<Timestamp, Error> {
-        let key = self.changed_key(found).unwrap_or_else(|| self.key().clone());
+        let key = self.changed(found).map_or_else(|| self.key(), CacheEntry::key).clone();
         let again = self.budget.after_conflict(now, Some(key));
         again.inspect_err(|_| self.summary.result = Some(UpdateResult::Exhausted))
     }
 
-    /// Returns the first key at which `found` differs from the values that the update has computed on.
-    fn changed_key(&self, found: &[Option<StoredValue>]) -> Option<Key> {
-        let mut each = self.keys().zip(self.stored.iter().flatten().zip(found));
-        each.find(|(_, (stored, found))| stored != found).map(|(key, _)| key)
+    /// Returns the first value at which `found` differs from those that the update has computed on.
+    fn changed(&self, found: &[Option<StoredValue>]) -> Option<&CacheEntry> {
+        let mut each = self.values.iter().zip(self.stored.iter().flatten().zip(found));
+        each.find(|(_, (stored, found))| stored != found).map(|((_, entry), _)| &**entry)
     }
 
     /// Returns the values that a transaction has found; `None` if it has committed.

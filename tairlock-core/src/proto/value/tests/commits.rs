@@ -82,6 +82,25 @@ fn commit_yields_only_after_a_shared_write() {
 }
 
 #[test]
+fn retry_yields_to_a_few_updates_but_not_to_a_backlog() {
+    for (count, first_step) in [(1, "send"), (2, "yield"), (8, "yield"), (9, "send")] {
+        let mut server = server();
+        let mut client = Client::new(&mut server);
+        let mut updates: Vec<_> = (0..count).map(|_| client.update(&request())).collect();
+        for update in &mut updates {
+            client.append(update, "x", at(0));
+        }
+        let version = server.there().unwrap().version;
+        server.do_now(request().swap(bytes("other"), version, write_id()));
+        client.commit(&mut server, at(0));
+
+        assert_eq!(client.append(&mut updates[0], "x", at(0)), "other");
+        let retry = steps(client.commit.take().unwrap(), None, &mut server);
+        assert_eq!(retry[0], first_step, "{count} updates");
+    }
+}
+
+#[test]
 fn idle_commit_in_another_runtime_is_replaced() {
     let mut server = server();
     let mut client = Client::new(&mut server);

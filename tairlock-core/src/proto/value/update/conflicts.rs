@@ -23,8 +23,8 @@ use crate::{
 /// Ordinary races end earlier.
 const ATTEMPTS_BEFORE_PAUSE: u32 = 24;
 const TIME_BEFORE_PAUSE: Duration = Duration::from_millis(50);
-/// The time after its slice for which a client still pauses. Updates that pause also claim, so a
-/// longer time would keep a fleet pausing after its burst has ended.
+/// The time after the last known slice for which a client still pauses. Updates that pause also
+/// claim, so a longer time would keep a fleet pausing after its burst has ended.
 const AFTER_SLICE: Duration = Duration::from_millis(150);
 /// The number of attempts after which an update saves its remaining ones for its slice.
 const ATTEMPTS_BEFORE_WAIT: u32 = 32;
@@ -52,8 +52,8 @@ const RECENT: Duration = Duration::from_millis(500);
 /// The least writes and the least time between two checks for a claim.
 const WRITES_BEFORE_CHECK: u32 = 32;
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
-/// The writes that a skipped pause counts as. It takes a gap from slower clients, which then claim.
-const WRITES_PER_SKIP: u32 = 4;
+/// The skipped pauses after which a client looks for claims. Each takes a gap from slower clients.
+const SKIPS_BEFORE_LOOK: u32 = 6;
 
 /// The record of a client's writes of one value.
 #[derive(Debug, Default)]
@@ -80,6 +80,10 @@ pub(super) struct Conflicts {
     prompt_updates: u32,
     /// The number of writes since the last check, and the time of the first.
     streak: Option<(u32, Timestamp)>,
+    /// The number of pauses that were skipped since the last request about claims.
+    skipped_pauses: u32,
+    /// The end of all slices, according to that request.
+    claimed_until: Option<Timestamp>,
 }
 
 /// A time in which other clients leave the value alone.
@@ -112,6 +116,8 @@ struct Loser {
 /// The step that precedes a write.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ClaimUse {
+    /// The client learns whether others have claimed slices, and does not wait for those.
+    Look,
     /// The write claims a slice and waits for it, if other clients have claimed some.
     Check(Claim),
     /// The write claims a slice, and waits for it until `limit`. It waits for `pause` if it gets none.
@@ -126,21 +132,34 @@ pub(super) enum ClaimOutcome {
     Slice(Slice),
     /// The client needs no slice, or got none.
     NoSlice,
+    /// A look has found slices that end at this time, or none.
+    Seen(Option<Timestamp>),
     /// The user may not claim.
     Refused,
 }
 
 impl Conflicts {
     pub(super) fn on_claimed(&mut self, outcome: ClaimOutcome) {
+        self.skipped_pauses = 0;
+        if let ClaimOutcome::Seen(end) = outcome {
+            self.claimed_until = end;
+            return;
+        }
         self.streak = None;
         self.is_claim_refused = matches!(outcome, ClaimOutcome::Refused);
         self.slice = if let ClaimOutcome::Slice(slice) = outcome { Some(slice) } else { None };
+        self.claimed_until = self.slice.as_ref().map(|slice| slice.time.end);
+    }
+
+    pub(super) const fn is_claim_refused(&self) -> bool {
+        self.is_claim_refused
     }
 
     pub(super) fn on_committed(&mut self, now: Timestamp) {
         self.end_attempt(now);
         (self.pauses, self.loser, self.committed_at) = (None, None, now);
-        self.count_writes(1, now);
+        let (writes, _) = self.streak.get_or_insert((0, now));
+        *writes = writes.saturating_add(1);
     }
 
     /// Records a conflict of a write whose oldest update is `sequence`, and returns the pause before the next write.
@@ -157,9 +176,10 @@ impl Conflicts {
         self.contended_until = now + RECENT;
         let loser = self.loser.get_or_insert(Loser { sequence, since: now, attempts, claims: 0 });
         loser.attempts = attempts;
-        // The later half of the attempts, and nearly all of a short timeout, are needed for a slice.
-        let is_ordinary_race = attempts.used < ATTEMPTS_BEFORE_PAUSE
-            && attempts.used <= attempts.max / 2
+        // Most attempts, and nearly all of a short timeout, are needed for a slice.
+        let spare_attempts = attempts.max.saturating_mul(3) / 8;
+        let pauses_from = spare_attempts.clamp(ATTEMPTS_BEFORE_CLAIM, ATTEMPTS_BEFORE_PAUSE);
+        let is_ordinary_race = attempts.used < pauses_from
             && now.since(loser.since) < TIME_BEFORE_PAUSE.min(attempts.timeout / 50);
         let needs_slice =
             attempts.used >= ATTEMPTS_BEFORE_CLAIM || self.is_nonstop() && self.slice.is_some();
@@ -167,7 +187,7 @@ impl Conflicts {
         let mut pause = self.pauses.get_or_insert_with(new).after_conflict();
         if !pause.is_zero() && is_ordinary_race && !self.must_give_way(now) {
             pause = Duration::ZERO;
-            self.count_writes(WRITES_PER_SKIP, now);
+            self.skipped_pauses += 1;
         }
         if pause.is_zero() {
             self.fresh_since = Some(now);
@@ -180,7 +200,7 @@ impl Conflicts {
     /// Returns whether retries without a pause would starve another client.
     fn must_give_way(&self, now: Timestamp) -> bool {
         // A client that pauses loses to all that do not, so whoever has met a claim pauses too.
-        let has_met_claim = self.slice.as_ref().is_some_and(|it| now < it.time.end + AFTER_SLICE);
+        let has_met_claim = self.claimed_until.is_some_and(|end| now < end + AFTER_SLICE);
         // Without claims, a distant client can win only during the pauses of the near ones.
         has_met_claim || self.is_claim_refused
     }
@@ -202,11 +222,6 @@ impl Conflicts {
         if let Some(since) = self.fresh_since.take() {
             self.attempt_time = now.since(since);
         }
-    }
-
-    fn count_writes(&mut self, count: u32, now: Timestamp) {
-        let (writes, _) = self.streak.get_or_insert((0, now));
-        *writes = writes.saturating_add(count);
     }
 
     /// Returns the step that precedes a write whose oldest update is `sequence`, if there is one.
@@ -239,7 +254,10 @@ impl Conflicts {
                     pause: Duration::ZERO,
                 },
             }),
-            _ => self.is_check_due(now).then(|| ClaimUse::Check(self.claim_of_frequent_writer())),
+            _ => match self.is_check_due(now) {
+                true => Some(ClaimUse::Check(self.claim_of_frequent_writer())),
+                false => (self.skipped_pauses >= SKIPS_BEFORE_LOOK).then_some(ClaimUse::Look),
+            },
         }
     }
 

@@ -18,8 +18,6 @@ use crate::{
     token::random::SplitMix64,
 };
 
-/// The shortest timeout of a request about claims. A timeout costs a blocking client its connection.
-const MIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// The longest sleep of a write that waits for its slice. Nothing wakes it if the client is closed, or an update is dropped.
 const MAX_SLEEP: Duration = Duration::from_millis(20);
 
@@ -73,11 +71,14 @@ impl Flight {
         reply: &Result<Response, BackendError>,
         now: Timestamp,
     ) -> State {
-        let (outcome, at) = match (request, reply) {
+        let claimed_until = match reply {
             // A key with a longer TTL is no claim.
-            (ClaimUse::Check(claim), Ok(Response::Ttl(Some(left))))
-                if *left <= Claim::MAX_AHEAD =>
-            {
+            Ok(Response::Ttl(Some(left))) if *left <= Claim::MAX_AHEAD => Some(now + *left),
+            _ => None,
+        };
+        let (outcome, at) = match (request, reply) {
+            (ClaimUse::Look, Ok(_)) => (ClaimOutcome::Seen(claimed_until), now),
+            (ClaimUse::Check(claim), _) if claimed_until.is_some() => {
                 let (limit, pause) = (Timestamp::NEVER, Duration::ZERO);
                 return State::ClaimDue(ClaimUse::Claim { claim, limit, pause });
             }
@@ -114,7 +115,7 @@ impl StateMachine for Flight {
             State::ClaimDue(request) if now < self.claim_until => {
                 let key = || claim_key(&self.access.op().key);
                 let op = match request {
-                    ClaimUse::Check(_) => Op::QueryTtl { key: key() },
+                    ClaimUse::Look | ClaimUse::Check(_) => Op::QueryTtl { key: key() },
                     ClaimUse::Claim { claim, .. } => Op::Claim(key(), claim),
                     ClaimUse::Wait(until) => {
                         self.state = State::AccessAt(until.min(self.claim_until));
@@ -122,7 +123,7 @@ impl StateMachine for Flight {
                     }
                 };
                 self.state = State::ClaimInFlight(request);
-                let timeout = self.claim_until.since(now).max(MIN_TIMEOUT);
+                let timeout = self.claim_until.since(now).max(Claim::MIN_TIMEOUT);
                 let timeout = timeout.min(self.access.timeout());
                 Step::Send { id: RequestId(0), channel: (), op, timeout }
             }

@@ -33,7 +33,7 @@ fn slice(wait: Duration) -> Slice {
 
 /// Loses a write, and the `attempt` that follows it at once and ends `now`. Two fifths of the attempt are computation.
 ///
-/// The update has then `used` more than half of its attempts, so it skips no pause.
+/// The update has then `used` so many attempts. It has no time to spare, and skips no pause.
 /// Returns the end of the pause, and the step ahead of the next write.
 fn lose_twice(
     conflicts: &mut Conflicts,
@@ -42,7 +42,7 @@ fn lose_twice(
     now: Timestamp,
 ) -> (Timestamp, Option<ClaimUse>) {
     let mut random = SplitMix64(1);
-    let attempts = Attempts { used, max: 2 * used - 1, timeout: ms(5_000) };
+    let attempts = Attempts { used, max: 64, timeout: Duration::ZERO };
     assert!(
         conflicts
             .on_conflict(0, Attempts { used: used - 1, ..attempts }, &mut random, now - attempt)
@@ -78,9 +78,10 @@ fn update_retries_at_once_within_its_attempts_and_its_time() {
     for (max, attempt, expected) in [
         (64, 1, 24),
         (500, 1, 24),
-        (10, 1, 6),
+        (32, 1, 12),
+        (10, 1, 4),
         (5, 1, 4),
-        (3, 1, 2),
+        (u32::MAX, 1, 24),
         (64, 9, 8),
         (64, 10, 6),
         (64, 300, 2),
@@ -122,6 +123,9 @@ fn client_gives_way_after_a_slice_or_without_the_right_to_claim() {
     for (outcome, from, expected) in [
         (ClaimOutcome::Slice(slice(ms(100))), 259, 2),
         (ClaimOutcome::Slice(slice(ms(100))), 260, 24),
+        (ClaimOutcome::Seen(Some(at(110))), 259, 2),
+        (ClaimOutcome::Seen(Some(at(110))), 260, 24),
+        (ClaimOutcome::Seen(None), 0, 24),
         (ClaimOutcome::NoSlice, 0, 24),
         (ClaimOutcome::Refused, 5_000, 2),
     ] {
@@ -136,14 +140,18 @@ fn client_gives_way_after_a_slice_or_without_the_right_to_claim() {
 }
 
 #[test]
-fn skipped_pauses_bring_the_check_for_claims_forward() {
-    // Seven and eight pauses are skipped.
-    for (max, checks) in [(28, false), (32, true)] {
+fn client_looks_for_claims_after_six_skipped_pauses() {
+    // Five and six pauses are skipped.
+    for (max, looks) in [(32, false), (38, true)] {
         let mut conflicts = Conflicts::default();
         attempts_before_pause(&mut conflicts, max, ms(0), 0);
         conflicts.claim_use(0, at(0));
         let step = write_nonstop(&mut conflicts, 1, at(10));
-        assert_eq!(matches!(step, Some(ClaimUse::Check(_))), checks, "{max}: {step:?}");
+        assert_eq!(matches!(step, Some(ClaimUse::Look)), looks, "{max}: {step:?}");
+        conflicts.on_claimed(ClaimOutcome::Seen(None));
+        assert!(write_nonstop(&mut conflicts, 30, at(20)).is_none(), "one look is enough");
+        let step = write_nonstop(&mut conflicts, 1, at(20));
+        assert!(matches!(step, Some(ClaimUse::Check(_))), "a look delays no check: {step:?}");
     }
 }
 
@@ -273,6 +281,17 @@ fn key_with_a_ttl_above_a_second_is_no_claim() {
         let Step::Send { id, .. } = flight.poll(at(0)) else { panic!("sends") };
         let step = flight.advance(Some(Event::Reply(id, Ok(Response::Ttl(Some(ms(ttl)))))), at(0));
         assert_eq!(matches!(step, Step::Send { op: Op::Claim(..), .. }), claims, "{step:?}");
+    }
+}
+
+#[test]
+fn look_neither_claims_nor_waits() {
+    for (ttl, end) in [(Some(ms(320)), Some(at(320))), (Some(ms(1_001)), None), (None, None)] {
+        let mut flight = flight(ClaimUse::Look);
+        let Step::Send { id, .. } = flight.poll(at(0)) else { panic!("sends") };
+        let step = flight.advance(Some(Event::Reply(id, Ok(Response::Ttl(ttl)))), at(0));
+        assert!(matches!(step, Step::Send { op: Op::Value(_), .. }), "{step:?}");
+        assert!(matches!(flight.claimed, Some(ClaimOutcome::Seen(it)) if it == end), "{ttl:?}");
     }
 }
 
