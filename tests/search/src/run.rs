@@ -12,6 +12,7 @@ use crate::{
     client::Setup,
     history::{Call, History},
     ledger::Ledger,
+    loads::exponential,
     ms,
     scenario::{GRACE, START, Scenario},
     servers::{Latency, Servers, with},
@@ -118,7 +119,7 @@ impl Run {
         let (mut arrivals, mut ended) = (Random::new(self.scenario.seed ^ 1 << 63), 0);
         let needs_leader = self.scenario.has_leader && !self.scenario.confirms_behind_echo();
         while now() < end + LONGEST_CALL {
-            let gap = -(arrivals.between(1, 1_000_000) as f64 / 1e6).ln();
+            let gap = exponential(&mut arrivals);
             sleep(Duration::from_micros((gap * 1e6) as u64) / self.scenario.rate).await;
             let (client, work) =
                 (arrivals.below(self.clients.len()), arrivals.below(self.scenario.works.len()));

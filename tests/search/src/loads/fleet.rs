@@ -60,7 +60,12 @@ impl Fleet {
     /// Plays `load`, and checks that the values have counted exactly the calls that succeeded.
     pub fn play(load: Load, seed: u64) -> Played {
         simulate(seed, async move {
-            let link = Link { server: Arc::default(), round_trip: ms(1), may_claim: true };
+            let link = Link {
+                server: Arc::default(),
+                round_trip: ms(1),
+                may_claim: true,
+                processor_time: load.processor_time,
+            };
             let auditor = Instance::start(&Load::random(1, 1), 0, link.clone()).await;
             let counter = |value| auditor.client.versioned::<u64>(key_of(value));
             for value in 0..load.values {

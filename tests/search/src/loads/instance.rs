@@ -9,7 +9,7 @@ use tairlock_core::{
     op::{Op, Response},
     value::{DEFAULT_TIMEOUT, ValueAction, ValueOp, ValueRequest, WriteId},
 };
-use tairlock_offline::world::{now, random, sleep};
+use tairlock_offline::world::{compute, now, random, sleep};
 
 use super::{
     link::Link,
@@ -60,6 +60,7 @@ impl Instance {
 
     async fn body(&self, count: &mut u64, time: Duration) -> Result<(), Error> {
         self.bodies.update(|it| it + 1);
+        compute(self.link.processor_time / 5);
         sleep(time).await;
         *count += 1;
         Ok(())

@@ -16,7 +16,7 @@ use tairlock_core::{
     proto::{OnInvalidation, callers::QueueSupport},
     sync::lock_ignoring_poison as lock,
 };
-use tairlock_offline::world::{Drift, now, random, sleep, sleep_until};
+use tairlock_offline::world::{Drift, compute, now, random, sleep, sleep_until};
 
 use super::{exponential, load::us};
 use crate::ms;
@@ -39,6 +39,7 @@ pub struct Link {
     pub server: Arc<Mutex<Server>>,
     pub round_trip: Duration,
     pub may_claim: bool,
+    pub processor_time: Duration,
 }
 
 impl Link {
@@ -46,6 +47,9 @@ impl Link {
         sleep(self.one_way()).await;
         let (reply, leaves) = self.apply(op);
         sleep_until(leaves + self.one_way()).await;
+        if !self.processor_time.is_zero() {
+            compute(self.processor_time.mul_f64(random(exponential)));
+        }
         reply
     }
 

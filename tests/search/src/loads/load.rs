@@ -59,6 +59,9 @@ pub struct Load {
     pub values: usize,
     pub may_claim: bool,
     pub is_blocking: bool,
+    /// The mean time for which a reply occupies a processor that all clients share. A body occupies
+    /// it for a fifth of that time.
+    pub processor_time: Duration,
     /// The number of further calls in the first 200 ms.
     pub burst: u32,
     /// The time for which calls begin.
@@ -68,6 +71,10 @@ pub struct Load {
     /// Whether exactly two updates fit into a slice. Half of the calls then wait for their slice, so
     /// a single call decides whether the median is a round trip or that wait, and it is not judged.
     pub has_split_median: bool,
+    /// The limit of p99, as a multiple of the baseline's.
+    pub p99_factor: f64,
+    /// The number of runs for each seed: more than one if a few long waits decide the figures.
+    pub repeats: u64,
     pub target: Option<Target>,
 }
 
@@ -97,10 +104,13 @@ impl Load {
             values: 1,
             may_claim: true,
             is_blocking: false,
+            processor_time: Duration::ZERO,
             burst: 0,
             lasts: ms(3_000),
             timed_from: Duration::ZERO,
             has_split_median: false,
+            p99_factor: 1.25,
+            repeats: 1,
             target: None,
         }
     }

@@ -58,6 +58,6 @@ fn uniform(random: &mut Random) -> f64 {
 }
 
 /// Draws an exponentially distributed number whose mean is 1.
-fn exponential(random: &mut Random) -> f64 {
+pub fn exponential(random: &mut Random) -> f64 {
     -uniform(random).ln()
 }

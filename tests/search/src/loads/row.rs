@@ -25,6 +25,7 @@ impl Row {
         |---|--:|--:|--:|--:|--:|--:|--:|--:|";
 
     pub fn measure(name: &str, load: &Load, seeds: Range<u64>) -> Self {
+        let seeds = seeds.start * load.repeats..seeds.end * load.repeats;
         let measure = |load: &Load| {
             let runs: Vec<_> = seeds.clone().map(|seed| Fleet::play(load.clone(), seed)).collect();
             Figures::of(load, &runs)
@@ -53,7 +54,7 @@ impl Row {
                 !load.has_split_median && now.p50 > 1.25 * before.p50,
                 "p50 is above 1.25 times the baseline's",
             ),
-            (now.p99 > 1.25 * before.p99, "p99 is above 1.25 times the baseline's"),
+            (now.p99 > load.p99_factor * before.p99, "p99 is too far above the baseline's"),
             (now.rate < 0.9 * before.rate, "the rate is below 0.9 times the baseline's"),
             (now.share < 0.5 * before.share, "the smallest share is below half of the baseline's"),
             (has_no_conflicts && now.commands > 1.01 * before.commands, "it needs more commands"),

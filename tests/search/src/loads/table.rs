@@ -27,6 +27,8 @@ pub fn loads() -> Vec<(String, Load)> {
         ..it.lasting(ms(5_000)).target(Target::AtMost(ms(7)))
     });
     vary("no claims", &both, &|it| Load { may_claim: false, target: None, ..it });
+    let crowded = ["4 at 500", "32 at 800", "4 at 2000", "16 at 2000", "8 loop, think 2 ms"];
+    vary("one processor", &crowded, &|it| Load { processor_time: us(100), target: None, ..it });
     let unshared = ["4 at 500", "32 at 800", "32 at 1200", "64 loop, think 2 ms"];
     vary("multi-key", &unshared, &|it| Load { target: None, ..it.subject(Subject::MultiKey) });
     vary("guarded", &unshared[..1], &|it| Load { target: None, ..it.subject(Subject::Guarded) });
@@ -35,6 +37,8 @@ pub fn loads() -> Vec<(String, Load)> {
 
 fn plain_loads() -> Vec<(&'static str, Load)> {
     let random = Load::random;
+    // The bare loop cannot carry such a load, so retries at once only delay the claims.
+    let overload = |clients, rate| Load { p99_factor: 1.5, ..random(clients, rate) };
     let nonstop = |clients| Load::looping(clients, 1, Duration::ZERO);
     let away = |micros| move |role: &mut Role| role.round_trip = us(micros);
     let slow = |millis| move |role: &mut Role| role.body = ms(millis);
@@ -43,6 +47,11 @@ fn plain_loads() -> Vec<(&'static str, Load)> {
         |role: &mut Role| *role = nonstop(1).round_trip(us(200)).subject(Subject::Bare).roles[0];
     let multi_key =
         |role: &mut Role| *role = random(1, 3).body(ms(3)).subject(Subject::MultiKey).roles[0];
+    let distant_multi_key = |role: &mut Role| {
+        *role = random(1, 3).round_trip(us(5_200)).subject(Subject::MultiKey).roles[0];
+    };
+    let slow_multi_key =
+        |role: &mut Role| *role = random(1, 1).body(ms(10)).subject(Subject::MultiKey).roles[0];
     let hurried = |role: &mut Role| {
         *role = Role { timeout: ms(75), ..random(1, 10).round_trip(us(2_200)).roles[0] }
     };
@@ -61,7 +70,7 @@ fn plain_loads() -> Vec<(&'static str, Load)> {
         ("32 at 1200", random(32, 1_200)),
         ("32 at 4000", random(32, 4_000)),
         ("200 at 800", random(200, 800)),
-        ("200 at 1500", random(200, 1_500)),
+        ("200 at 1500", overload(200, 1_500)),
         ("4 at 300, body 2 ms", random(4, 300).body(ms(2))),
         ("4 at 8, body 50 ms", random(4, 8).body(ms(50))),
         ("4 at 2000, 0.2 ms away", random(4, 2_000).round_trip(us(200))),
@@ -71,17 +80,30 @@ fn plain_loads() -> Vec<(&'static str, Load)> {
         ("4 at 12, 30 ms away", random(4, 12).round_trip(ms(30))),
         ("4 at 200, 30 ms away", random(4, 200).round_trip(ms(30)).lasting(long)),
         ("16 at 30, 30 ms away", random(16, 30).round_trip(ms(30))),
-        ("4 at 2000, one 2.2 ms away", random(4, 2_000).but_one(away(2_200))),
-        ("4 at 500, one 5.2 ms away", random(4, 500).but_one(away(5_200))),
+        ("4 at 2000, one 2.2 ms away", overload(4, 2_000).but_one(away(2_200))),
+        ("4 at 500, one 5.2 ms away", Load { repeats: 16, ..random(4, 500) }.but_one(away(5_200))),
         ("4 at 500, one 30 ms away", random(4, 500).but_one(away(30_000)).lasting(long)),
         (
             "4 at 500, one body 300 ms",
             random(4, 500).but_one(slow(300)).but_one(rare).lasting(long),
         ),
+        (
+            "3 at 120, one body 100 ms",
+            random(3, 120).but_one(slow(100)).but_one(rare).lasting(long * 2),
+        ),
         ("4 at 500, burst", Load { burst: 2_000, ..random(4, 500) }),
         ("32 at 300, burst", Load { burst: 1_000, ..random(32, 300) }),
         ("1 at 20, beside a bare loop", random(2, 40).but_one(foreign).lasting(ms(1_200))),
         ("4 at 1200, beside 3 multi-key", random(5, 1_500).but_one(multi_key).lasting(long / 2)),
+        (
+            "4 at 1200, beside 3 multi-key 5.2 ms away",
+            random(5, 1_500).but_one(distant_multi_key).lasting(long / 2),
+        ),
+        (
+            "4 at 480, beside 1 multi-key of 10 ms",
+            // The others wait for the slow update's claims, so that fewer of its calls fail.
+            Load { p99_factor: 2.0, ..random(5, 600) }.but_one(slow_multi_key).lasting(long),
+        ),
         ("1 at 10, timeout 75 ms, beside a loop", nonstop(2).but_one(hurried)),
         ("1 loop", nonstop(1).round_trip(us(200))),
         ("2 loop", nonstop(2)),
@@ -93,7 +115,7 @@ fn plain_loads() -> Vec<(&'static str, Load)> {
         ("64 loop, think 2 ms", Load::looping(64, 1, ms(2))),
         ("8 loop, 2 ms away", Load { has_split_median: true, ..nonstop(8).round_trip(ms(2)) }),
         ("4 loop, 30 ms away", nonstop(4).round_trip(ms(30)).lasting(long)),
-        ("4 loop, one 5.2 ms away", nonstop(4).but_one(away(5_200))),
+        ("4 loop, one 5.2 ms away", Load { repeats: 4, ..nonstop(4) }.but_one(away(5_200))),
         ("4 loop, one body 50 ms", nonstop(4).but_one(slow(50)).lasting(long / 2)),
         ("4 loop, one body 300 ms", nonstop(4).but_one(slow(300)).lasting(long)),
     ]
