@@ -59,7 +59,7 @@ fn smallest_share(load: &Load, run: &Played) -> f64 {
     let shares = load.roles.iter().enumerate().map(|(client, role)| {
         let own = |counts: fn(&Call) -> bool| count(run, |it| it.client == client && counts(it));
         match role.arrivals {
-            Arrivals::Random(_) => own(|it| it.is_served) / own(|_| true),
+            Arrivals::Random(_) | Arrivals::Together(_) => own(|it| it.is_served) / own(|_| true),
             Arrivals::Loop { .. } => own(|it| it.is_served && it.is_in_time) / mean,
         }
     });

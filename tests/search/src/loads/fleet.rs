@@ -135,6 +135,7 @@ impl Fleet {
         loop {
             let gap = match arrivals {
                 Arrivals::Random(rate) => Duration::from_secs_f64(exponential(&mut random) / rate),
+                Arrivals::Together(interval) => interval,
                 Arrivals::Loop { think, .. } => think.mul_f64(uniform(&mut random)),
             };
             sleep_until(until.min(now() + gap)).await;
@@ -143,7 +144,7 @@ impl Fleet {
             }
             let draw = uniform(&mut random) * self.popularity[self.load.values - 1];
             let value = self.popularity.partition_point(|sum| *sum < draw);
-            if let Arrivals::Random(_) = arrivals {
+            if let Arrivals::Random(_) | Arrivals::Together(_) = arrivals {
                 // A body takes from a third to five thirds of its mean.
                 let time = body.mul_f64((1.0 + 4.0 * uniform(&mut random)) / 3.0);
                 drop(spawn(Box::pin(Rc::clone(&self).call(client, value, time))));

@@ -15,6 +15,8 @@ pub const fn us(micros: u64) -> Duration {
 pub enum Arrivals {
     /// At random, this many times a second, whatever has become of earlier calls.
     Random(f64),
+    /// In this interval, at the same moment as every other client, as after a broadcast.
+    Together(Duration),
     /// Each task calls again when its call has ended, after a random pause of up to `think`.
     Loop { tasks: usize, think: Duration },
 }
@@ -71,7 +73,8 @@ pub struct Load {
     /// Whether exactly two updates fit into a slice. Half of the calls then wait for their slice, so
     /// a single call decides whether the median is a round trip or that wait, and it is not judged.
     pub has_split_median: bool,
-    /// The limit of p99, as a multiple of the baseline's.
+    /// The limits of p50 and p99, as multiples of the baseline's.
+    pub p50_factor: f64,
     pub p99_factor: f64,
     /// The number of runs for each seed: more than one if a few long waits decide the figures.
     pub repeats: u64,
@@ -84,6 +87,11 @@ impl Load {
         let arrivals = Arrivals::Random(f64::from(rate) / clients as f64);
         // A light load needs more time for enough calls beyond its p99.
         Self::new(clients, arrivals).lasting((ms(2_000_000) / rate).max(ms(3_000)))
+    }
+
+    /// Returns a load of four bursts, each with one call of every client.
+    pub fn together(clients: usize) -> Self {
+        Self::new(clients, Arrivals::Together(ms(2_000))).lasting(ms(10_000))
     }
 
     pub fn looping(clients: usize, tasks: usize, think: Duration) -> Self {
@@ -109,6 +117,7 @@ impl Load {
             lasts: ms(3_000),
             timed_from: Duration::ZERO,
             has_split_median: false,
+            p50_factor: 1.25,
             p99_factor: 1.25,
             repeats: 1,
             target: None,

@@ -20,6 +20,10 @@ pub fn loads() -> Vec<(String, Load)> {
     vary("blocking", &both, &|it| Load { is_blocking: true, ..it });
     vary("5 attempts", &both, &|it| Load { target: None, ..it.max_attempts(5) });
     vary("10 attempts", &both, &|it| Load { target: None, ..it.max_attempts(10) });
+    for count in [4, 10] {
+        let together = ["8 together", "32 together"];
+        vary(&format!("{count} attempts"), &together, &|it| it.max_attempts(count));
+    }
     let frugal = |role: &mut Role| role.max_attempts = 10;
     vary("one has 10 attempts", &both, &|it| Load { target: None, ..it.but_one(frugal) });
     vary("from 2 s on", &["4 at 500, burst", "32 at 300, burst"], &|it| Load {
@@ -93,6 +97,11 @@ fn plain_loads() -> Vec<(&'static str, Load)> {
         ),
         ("4 at 500, burst", Load { burst: 2_000, ..random(4, 500) }),
         ("32 at 300, burst", Load { burst: 1_000, ..random(32, 300) }),
+        ("8 together", Load::together(8)),
+        ("32 together", Load::together(32)),
+        ("100 together", Load::together(100)),
+        // The retries at once are in vain here, and delay the pauses by 50 ms.
+        ("200 together", Load { p50_factor: 1.5, ..Load::together(200) }),
         ("1 at 20, beside a bare loop", random(2, 40).but_one(foreign).lasting(ms(1_200))),
         ("4 at 1200, beside 3 multi-key", random(5, 1_500).but_one(multi_key).lasting(long / 2)),
         (

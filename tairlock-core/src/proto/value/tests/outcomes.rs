@@ -157,20 +157,15 @@ fn lose(client: &mut Client, attempts: u32, mut now: Timestamp) -> Vec<bool> {
 
 #[test]
 fn update_with_a_claim_computes_before_its_pause() {
-    // Each pauses once, ahead of its last write. Only the second may claim.
-    let mut refused = Client::new(&mut server());
-    refused.entry.on_claim_refused();
-    assert_eq!(lose(&mut refused, 3, at(0)), [false, false, true]);
-    assert_eq!(lose(&mut Client::new(&mut server()), 5, at(0)), [false; 5]);
+    let mut client = Client::new(&mut server());
+    assert_eq!(lose(&mut client, 5, at(0)), [false, false, true, false, false]);
 }
 
 #[test]
 fn exhausted_update_leaves_no_claim_to_the_next() {
     let mut client = Client::new(&mut server());
-    lose(&mut client, 4, at(0));
-    assert_eq!(lose(&mut client, 4, at(100)), [false; 4], "it retries at once again");
-    client.entry.on_claim_refused();
-    assert_eq!(lose(&mut client, 3, at(200)), [false, false, true]);
+    lose(&mut client, 3, at(0));
+    assert_eq!(lose(&mut client, 2, at(100)), [false, true]);
 }
 
 #[test]

@@ -16,7 +16,7 @@ use crate::{
     proto::value::pause::{ATTEMPTS_BEFORE_CLAIM, ConflictPauses},
     time::Timestamp,
     token::random::SplitMix64,
-    value::DEFAULT_TIMEOUT,
+    value::{DEFAULT_ATTEMPTS, DEFAULT_TIMEOUT},
 };
 
 /// The attempts, and the time since its first conflict, after which an update begins to pause.
@@ -111,6 +111,7 @@ struct Loser {
     attempts: Attempts,
     /// The number of slices that it has claimed.
     claims: u32,
+    skipped_pauses: u32,
 }
 
 /// The step that precedes a write.
@@ -174,20 +175,23 @@ impl Conflicts {
     ) -> Duration {
         self.end_attempt(now);
         self.contended_until = now + RECENT;
-        let loser = self.loser.get_or_insert(Loser { sequence, since: now, attempts, claims: 0 });
-        loser.attempts = attempts;
-        // Most attempts, and nearly all of a short timeout, are needed for a slice.
-        let spare_attempts = attempts.max.saturating_mul(3) / 8;
-        let pauses_from = spare_attempts.clamp(ATTEMPTS_BEFORE_CLAIM, ATTEMPTS_BEFORE_PAUSE);
-        let is_ordinary_race = attempts.used < pauses_from
-            && now.since(loser.since) < TIME_BEFORE_PAUSE.min(attempts.timeout / 50);
+        let must_give_way = self.must_give_way(now);
         let needs_slice =
             attempts.used >= ATTEMPTS_BEFORE_CLAIM || self.is_nonstop() && self.slice.is_some();
+        let first = Loser { sequence, since: now, attempts, claims: 0, skipped_pauses: 0 };
+        let loser = self.loser.get_or_insert(first);
+        loser.attempts = attempts;
+        // Of clients that begin together, one wins each round until pauses spread them out, so an
+        // update with few attempts can spare none. Nearly all of a short timeout is needed for a slice.
+        let is_ordinary_race = attempts.used < ATTEMPTS_BEFORE_PAUSE
+            && attempts.max >= DEFAULT_ATTEMPTS
+            && now.since(loser.since) < TIME_BEFORE_PAUSE.min(attempts.timeout / 50);
         let new = || ConflictPauses::new(random.next());
         let mut pause = self.pauses.get_or_insert_with(new).after_conflict();
-        if !pause.is_zero() && is_ordinary_race && !self.must_give_way(now) {
+        if !pause.is_zero() && is_ordinary_race && !must_give_way {
             pause = Duration::ZERO;
             self.skipped_pauses += 1;
+            loser.skipped_pauses += 1;
         }
         if pause.is_zero() {
             self.fresh_since = Some(now);
@@ -234,10 +238,12 @@ impl Conflicts {
             self.compute_time = now.since(since);
             return None;
         }
+        let deferred_pause = self.deferred_pause.take();
         if self.is_claim_refused {
-            return None;
+            // A multi-key update may have met the refusal since the pause was deferred.
+            return deferred_pause.map(|pause| ClaimUse::Wait(now + pause));
         }
-        if let Some(pause) = self.deferred_pause.take() {
+        if let Some(pause) = deferred_pause {
             return self.instead_of(pause, now);
         }
         if self.loser.is_none() {
@@ -267,7 +273,8 @@ impl Conflicts {
         let loser = self.loser.as_mut()?;
         let Attempts { used, max, timeout } = loser.attempts;
         let is_nearly_exhausted = used >= ATTEMPTS_BEFORE_PAUSE && loser.attempts.left() <= max / 5;
-        let waits = is_nonstop || used >= ATTEMPTS_BEFORE_WAIT;
+        // A burst ends long before the last of its slices, so skipped pauses postpone the wait.
+        let waits = is_nonstop || used >= ATTEMPTS_BEFORE_WAIT + loser.skipped_pauses;
         let limit = if waits { Timestamp::NEVER } else { now + pause };
         Some(match &self.slice {
             Some(slice) if now < slice.time.start => ClaimUse::Wait(slice.write_time(limit)),

@@ -77,7 +77,7 @@ impl Flight {
             _ => None,
         };
         let (outcome, at) = match (request, reply) {
-            (ClaimUse::Look, Ok(_)) => (ClaimOutcome::Seen(claimed_until), now),
+            (ClaimUse::Look, _) => (ClaimOutcome::Seen(claimed_until), now),
             (ClaimUse::Check(claim), _) if claimed_until.is_some() => {
                 let (limit, pause) = (Timestamp::NEVER, Duration::ZERO);
                 return State::ClaimDue(ClaimUse::Claim { claim, limit, pause });
@@ -90,19 +90,12 @@ impl Flight {
                 let at = slice.write_time(limit);
                 (ClaimOutcome::Slice(slice), at)
             }
-            (ClaimUse::Claim { pause, .. }, _) => (without_slice(reply), now + pause),
-            _ => (without_slice(reply), now),
+            (ClaimUse::Claim { pause, .. }, _) => (ClaimOutcome::NoSlice, now + pause),
+            _ => (ClaimOutcome::NoSlice, now),
         };
-        self.claimed = Some(outcome);
+        let is_denied = reply.as_ref().is_err_and(BackendError::is_denied);
+        self.claimed = Some(if is_denied { ClaimOutcome::Refused } else { outcome });
         State::AccessAt(at.min(self.claim_until))
-    }
-}
-
-fn without_slice(reply: &Result<Response, BackendError>) -> ClaimOutcome {
-    if reply.as_ref().is_err_and(BackendError::is_denied) {
-        ClaimOutcome::Refused
-    } else {
-        ClaimOutcome::NoSlice
     }
 }
 

@@ -75,17 +75,9 @@ fn attempts_before_pause(conflicts: &mut Conflicts, max: u32, attempt: Duration,
 
 #[test]
 fn update_retries_at_once_within_its_attempts_and_its_time() {
-    for (max, attempt, expected) in [
-        (64, 1, 24),
-        (500, 1, 24),
-        (32, 1, 12),
-        (10, 1, 4),
-        (5, 1, 4),
-        (u32::MAX, 1, 24),
-        (64, 9, 8),
-        (64, 10, 6),
-        (64, 300, 2),
-    ] {
+    for (max, attempt, expected) in
+        [(64, 1, 24), (500, 1, 24), (63, 1, 2), (64, 9, 8), (64, 10, 6), (64, 300, 2)]
+    {
         let found = attempts_before_pause(&mut Conflicts::default(), max, ms(attempt), 0);
         assert_eq!(found, expected, "of {max} attempts that take {attempt} ms");
     }
@@ -142,15 +134,15 @@ fn client_gives_way_after_a_slice_or_without_the_right_to_claim() {
 #[test]
 fn client_looks_for_claims_after_six_skipped_pauses() {
     // Five and six pauses are skipped.
-    for (max, looks) in [(32, false), (38, true)] {
+    for (attempt, looks) in [(5, false), (4, true)] {
         let mut conflicts = Conflicts::default();
-        attempts_before_pause(&mut conflicts, max, ms(0), 0);
-        conflicts.claim_use(0, at(0));
-        let step = write_nonstop(&mut conflicts, 1, at(10));
-        assert_eq!(matches!(step, Some(ClaimUse::Look)), looks, "{max}: {step:?}");
+        attempts_before_pause(&mut conflicts, 64, ms(attempt), 0);
+        conflicts.claim_use(0, at(60));
+        let step = write_nonstop(&mut conflicts, 1, at(70));
+        assert_eq!(matches!(step, Some(ClaimUse::Look)), looks, "{attempt} ms: {step:?}");
         conflicts.on_claimed(ClaimOutcome::Seen(None));
-        assert!(write_nonstop(&mut conflicts, 30, at(20)).is_none(), "one look is enough");
-        let step = write_nonstop(&mut conflicts, 1, at(20));
+        assert!(write_nonstop(&mut conflicts, 30, at(80)).is_none(), "one look is enough");
+        let step = write_nonstop(&mut conflicts, 1, at(80));
         assert!(matches!(step, Some(ClaimUse::Check(_))), "a look delays no check: {step:?}");
     }
 }
@@ -182,6 +174,16 @@ fn claim_grows_after_each_slice_in_vain() {
 }
 
 #[test]
+fn refusal_during_a_deferred_pause_leaves_the_pauses() {
+    let mut conflicts = Conflicts::default();
+    attempts_before_pause(&mut conflicts, 64, ms(0), 0);
+    conflicts.on_claimed(ClaimOutcome::Refused);
+    let step = conflicts.claim_use(0, at(0));
+    assert!(matches!(step, Some(ClaimUse::Wait(until)) if until > at(0)), "{step:?}");
+    assert!(!conflicts.is_pause_deferred());
+}
+
+#[test]
 fn loser_only_waits_after_32_attempts() {
     let mut conflicts = Conflicts::default();
     lose_twice(&mut conflicts, 2, ms(1), at(0));
@@ -189,6 +191,17 @@ fn loser_only_waits_after_32_attempts() {
         let (again, step) = lose_twice(&mut conflicts, lost, ms(1), at(0));
         let Some(ClaimUse::Claim { limit, .. }) = step else { panic!("{step:?}") };
         assert_eq!(limit, if lost < 32 { again } else { Timestamp::NEVER }, "{lost}");
+    }
+}
+
+#[test]
+fn each_skipped_pause_postpones_the_wait_by_an_attempt() {
+    for (used, waits) in [(42, false), (43, true)] {
+        let mut conflicts = Conflicts::default();
+        attempts_before_pause(&mut conflicts, 64, ms(0), 0);
+        let (_, step) = lose_twice(&mut conflicts, used, ms(1), at(10));
+        let Some(ClaimUse::Claim { limit, .. }) = step else { panic!("{step:?}") };
+        assert_eq!(limit == Timestamp::NEVER, waits, "{used}");
     }
 }
 
