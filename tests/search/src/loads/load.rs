@@ -70,9 +70,6 @@ pub struct Load {
     pub lasts: Duration,
     /// The time from which calls count for the percentiles.
     pub timed_from: Duration,
-    /// Whether exactly two updates fit into a slice. Half of the calls then wait for their slice, so
-    /// a single call decides whether the median is a round trip or that wait, and it is not judged.
-    pub has_split_median: bool,
     /// The limits of p50 and p99, as multiples of the baseline's.
     pub p50_factor: f64,
     pub p99_factor: f64,
@@ -116,7 +113,6 @@ impl Load {
             burst: 0,
             lasts: ms(3_000),
             timed_from: Duration::ZERO,
-            has_split_median: false,
             p50_factor: 1.25,
             p99_factor: 1.25,
             repeats: 1,

@@ -50,10 +50,7 @@ impl Row {
         let checks = [
             (target.is_some_and(|it| now.p99 > it), "p99 misses its target"),
             (now.failed > most_failed, "more calls fail than in the baseline's worst run"),
-            (
-                !load.has_split_median && now.p50 > load.p50_factor * before.p50,
-                "p50 is too far above the baseline's",
-            ),
+            (now.p50 > load.p50_factor * before.p50, "p50 is too far above the baseline's"),
             (now.p99 > load.p99_factor * before.p99, "p99 is too far above the baseline's"),
             (now.rate < 0.9 * before.rate, "the rate is below 0.9 times the baseline's"),
             (now.share < 0.5 * before.share, "the smallest share is below half of the baseline's"),

@@ -122,7 +122,9 @@ fn plain_loads() -> Vec<(&'static str, Load)> {
         ("200 loop", nonstop(200).round_trip(us(200))),
         ("8 loop, think 2 ms", Load::looping(8, 1, ms(2))),
         ("64 loop, think 2 ms", Load::looping(64, 1, ms(2))),
-        ("8 loop, 2 ms away", Load { has_split_median: true, ..nonstop(8).round_trip(ms(2)) }),
+        // Exactly two updates fit into a slice, so half of the calls wait for theirs. A single call
+        // decides whether the median is a round trip or that wait, and it is not judged.
+        ("8 loop, 2 ms away", Load { p50_factor: f64::INFINITY, ..nonstop(8).round_trip(ms(2)) }),
         ("4 loop, 30 ms away", nonstop(4).round_trip(ms(30)).lasting(long)),
         ("4 loop, one 5.2 ms away", Load { repeats: 4, ..nonstop(4) }.but_one(away(5_200))),
         ("4 loop, one body 50 ms", nonstop(4).but_one(slow(50)).lasting(long / 2)),
