@@ -1,9 +1,9 @@
 //! A flash sale: many buyers take from one stock, without protection, under a lock, and by versions.
 //!
 //! ```text
-//! cargo run -p tairlock --example flash_sale                                  # no server needed
-//! cargo run -p tairlock --example flash_sale -- --url redis://127.0.0.1/      # four processes
-//! cargo run -p tairlock --example flash_sale -- --plot sale.svg               # and a chart
+//! cargo run --example flash_sale                                  # no server needed
+//! cargo run --example flash_sale -- --url redis://127.0.0.1/      # four processes
+//! cargo run --example flash_sale -- --plot sale.svg               # and a chart
 //! ```
 //!
 //! The items are sold once with each strategy of `strategies/`; begin reading there.

@@ -3,11 +3,14 @@
 //! Plain locks get half of `TAIRLOCK_SEEDS`, quorums a quarter, and each other kind an eighth. `TAIRLOCK_SEED=s` plays one seed.
 
 mod checker;
+#[cfg(feature = "large")]
 mod crowds;
 mod nemesis;
+#[cfg(feature = "large")]
 mod planted;
 mod profile;
 mod run;
+#[cfg(feature = "large")]
 mod waiting;
 mod workload;
 

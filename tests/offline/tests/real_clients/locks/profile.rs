@@ -113,6 +113,7 @@ impl Profile {
         OF_ONE_SERVER[seed as usize % OF_ONE_SERVER.len()]
     }
 
+    #[cfg(feature = "large")]
     pub(super) fn named(name: &str) -> Self {
         OF_ONE_SERVER.into_iter().find(|it| it.name == name).expect("a profile")
     }
@@ -125,6 +126,7 @@ impl Profile {
     }
 
     /// Returns a quorum whose servers lose their data and are back at once, which no promise survives.
+    #[cfg(feature = "large")]
     pub(super) fn reckless() -> Self {
         let quorum = Quorum::new(5, None).ok();
         Self { promises: Promises::Exclusion, blows: &[Blow::Forget], quorum, ..STORM }

@@ -2,6 +2,7 @@
 
 mod hot_lock;
 mod places;
+#[cfg(feature = "large")]
 mod traffic;
 
 use std::time::Duration;

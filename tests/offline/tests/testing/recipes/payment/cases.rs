@@ -267,6 +267,7 @@ async fn one_instance_sweeps_in_each_period() {
     }
 }
 
+#[cfg(feature = "large")]
 #[tokio::test(start_paused = true)]
 async fn kill_at_any_moment_is_made_good() {
     let (mut has_hit_the_gap, mut has_needed_a_person) = (false, false);
@@ -280,6 +281,7 @@ async fn kill_at_any_moment_is_made_good() {
     assert_eq!((has_hit_the_gap, has_needed_a_person), (true, !HAS_KEYS));
 }
 
+#[cfg(feature = "large")]
 #[tokio::test(start_paused = true)]
 async fn pause_at_any_moment_is_made_good() {
     let mut charges_at_the_pause = Vec::new();
@@ -317,6 +319,7 @@ async fn hang_up_at_any_moment_needs_no_person() {
     }
 }
 
+#[cfg(feature = "large")]
 #[tokio::test(start_paused = true)]
 async fn confirmed_failover_at_any_moment_loses_no_charge() {
     for is_killed in [false, true] {
@@ -406,6 +409,7 @@ async fn webhook_or_close_replaces_a_decline_with_a_charge() {
     }
 }
 
+#[cfg(feature = "large")]
 #[tokio::test(start_paused = true)]
 async fn charge_of_an_instance_that_wakes_after_a_decline_is_credited() {
     for hops in 0.. {

@@ -16,6 +16,7 @@ async fn left_and_charges(world: &World) -> (u32, usize) {
     (stock.unwrap().value, world.books().amounts().len())
 }
 
+#[cfg(feature = "large")]
 #[tokio::test(start_paused = true)]
 async fn kill_or_hang_up_at_any_moment_leaves_no_item_reserved() {
     for (is_killed, declines) in [(true, false), (true, true), (false, false), (false, true)] {
