@@ -32,11 +32,16 @@ is_selected() {
     return 1
 }
 
-# step NAME COMMAND…: runs it, notes the time, and goes on if it fails: see $failed.
+# step NAME COMMAND…: runs it if it is selected.
 step() {
+    is_selected "$1" || return 0
+    run_step "$@"
+}
+
+# run_step NAME COMMAND…: runs it, notes the time, and goes on if it fails: see $failed.
+run_step() {
     local name=$1 began=$SECONDS status
     shift
-    is_selected "$name" || return 0
     printf '\n=== %s\n' "$name"
     # In a subshell with -e, and not as part of a condition, which would switch -e off inside.
     set +e

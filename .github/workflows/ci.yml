@@ -24,6 +24,11 @@ jobs:
     env:
       RUSTUP_TOOLCHAIN: "1.95"
       TAIRLOCK_FULL: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '1' || '' }}
+      # The volumes of the full run, which has more time here than on a maintainer's machine.
+      TAIRLOCK_MORE_SEEDS: 20000
+      TAIRLOCK_SEARCH_SEEDS: 5000
+      TAIRLOCK_TORTURE_SECONDS: 3600
+      TAIRLOCK_FUZZ_SECONDS: 120
     steps:
       - uses: actions/checkout@v4
         with:

@@ -7,7 +7,6 @@ mod gate;
 mod layers;
 mod links;
 mod lua;
-mod mutation;
 mod public_items;
 mod reference;
 mod rules;

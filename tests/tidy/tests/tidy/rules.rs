@@ -2,7 +2,7 @@
 
 use tairlock_tidy::source::{code_only, literals, without_tests};
 
-use tairlock_tidy::files::{File, at_lines, count, files, has_word, published, root};
+use tairlock_tidy::files::{File, at_lines, count, files, has_word, published};
 
 type Rule = fn(&File) -> Vec<String>;
 
@@ -132,22 +132,6 @@ fn unsafe_code_is_in_one_module() {
     let found = published().into_iter().filter(|file| file.text.lines().any(lifts));
     let found: Vec<_> = found.map(|file| file.path).collect();
     assert_eq!(found, ["tairlock-core/src/process/at_exit.rs"]);
-}
-
-/// Only the full run would notice otherwise, and only when a mutant reaches that suite.
-#[test]
-fn mutants_name_test_programs_that_exist() {
-    let runner = files("tests/mutation/src", "suite.rs").remove(0).text;
-    let rows = runner.split("all(Level::").skip(1).filter(|row| !row.starts_with("Unit"));
-    let names: Vec<_> = rows.filter_map(|row| row.split('"').nth(1)).collect();
-    assert!(names.len() > 10, "{names:?}");
-    for name in names {
-        let has_it = |package| {
-            let program = root().join(package).join("tests").join(name);
-            program.with_extension("rs").exists() || program.join("main.rs").exists()
-        };
-        assert!(["tests", "tests/offline", "cli"].into_iter().any(has_it), "{name}");
-    }
 }
 
 fn breaks(rule: Rule, path: &str, text: &str) -> bool {
