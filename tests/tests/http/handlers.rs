@@ -1,5 +1,6 @@
 //! Tests of annotated handlers with every kind of argument, as `docs/guide/handlers.md` shows them.
 
+mod actix_main;
 mod busy_retry;
 mod nested_routes;
 mod on_actix;
