@@ -1,5 +1,6 @@
 //! Tests on real servers beyond conformance: the commands that are sent, and the errors of faults.
 
+mod acl_example;
 mod admission;
 mod auto_pipeline;
 mod cancel_safety;
