@@ -7,6 +7,8 @@ use crate::{ConfigError, Error, Key, op::Claim, proto::Backoff, time::Timestamp}
 /// The upper bounds of the first pause and of the later ones.
 const FIRST_PAUSE: Duration = Duration::from_millis(24);
 pub(super) const LONGEST_PAUSE: Duration = Duration::from_millis(48);
+/// The number of attempts after which an update of a single value pauses, at the latest.
+pub(super) const ATTEMPTS_BEFORE_PAUSE: u32 = 24;
 /// The number of attempts after which an update that pauses makes a claim.
 pub(super) const ATTEMPTS_BEFORE_CLAIM: u32 = 4;
 /// The life of the claim of an update that waits for no slice: for each conflict, and at most.

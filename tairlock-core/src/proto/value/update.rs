@@ -1,5 +1,6 @@
 //! [`Update`]: computes on the client's copy of a value, and ends when the server has the copy with its change.
 
+mod claims;
 pub mod commit;
 mod conflicts;
 mod flight;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    conflicts::{ClaimOutcome, ClaimUse, Slice},
+    claims::{ClaimOutcome, ClaimUse, Slice},
     group::Group,
 };
 use crate::{

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::{
-    conflicts::{ClaimOutcome, ClaimUse, Conflicts, Slice},
+    claims::{ClaimOutcome, ClaimUse, Slice},
+    conflicts::Conflicts,
     flight::Flight,
     group::{Attempts, Group},
 };
