@@ -131,41 +131,69 @@ fn late_update_attempts_only_if_it_has_not_lost() {
     assert!(until > at(5_000), "a hot loop");
 }
 
-/// Lets a new update lose all of its `attempts`, from `now` on. Returns whether a pause preceded each computation.
-fn lose(client: &mut Client, attempts: u32, mut now: Timestamp) -> Vec<bool> {
+/// Lets a new update lose all of its `attempts` at `now`. Returns whether a read preceded each
+/// computation, and whether it claimed.
+fn lose(client: &mut Client, attempts: u32, now: Timestamp) -> (Vec<bool>, bool) {
     let mut update = client.update(&request().max_attempts(attempts).unwrap());
     if matches!(client.entry.get(), CachedValue::Present(known) if *known.value == *b"+") {
         // The last update has lost, and its copy is discarded.
         client.read_for(&mut update, &mut server(), now);
     }
+    let mut has_claimed = false;
     let attempt = |_| {
         let step = client.poll(&mut update, now);
-        now = step.as_ref().err().copied().unwrap_or(now);
-        assert!(step.is_ok() || client.poll(&mut update, now).is_ok(), "no turn");
+        let mut server = server();
+        if step.is_err() {
+            client.commit(&mut server, now);
+            assert!(client.poll(&mut update, now).is_ok(), "no turn");
+        }
         update.computed(Change::Write(bytes("x")));
         assert!(client.poll(&mut update, now).is_err());
         // The server lacks every version that the client has seen.
-        let mut server = Server::default();
         server.store.put_stored(request().key, stored("+", write_id().0));
         client.commit(&mut server, now);
+        has_claimed |= server.sent_ops.iter().any(|op| matches!(op, Op::Claim(..)));
         step.is_err()
     };
-    let pauses = (0..attempts).map(attempt).collect();
+    let reads = (0..attempts).map(attempt).collect();
     assert!(matches!(client.poll(&mut update, now), Ok(UpdateStep::Exhausted { .. })));
-    pauses
+    (reads, has_claimed)
 }
 
 #[test]
 fn update_with_a_claim_computes_before_its_pause() {
     let mut client = Client::new(&mut server());
-    assert_eq!(lose(&mut client, 5, at(0)), [false, false, true, false, false]);
+    assert_eq!(lose(&mut client, 64, at(0)), (vec![false; 64], true));
+}
+
+#[test]
+fn update_with_few_attempts_reads_after_its_pause() {
+    let mut client = Client::new(&mut server());
+    assert_eq!(lose(&mut client, 5, at(0)), (vec![false, false, true, false, true], true));
+}
+
+/// A read after the pause would end at the deadline, and the third attempt would never be made.
+#[test]
+fn update_with_a_short_timeout_spends_its_last_round_trip_on_a_write() {
+    let mut server = server();
+    let mut client = Client::new(&mut server);
+    let mut update = client.update(&request().max_attempts(3).unwrap().timeout(ms(90)).unwrap());
+    for sent in [0, 30] {
+        client.append(&mut update, "x", at(sent));
+        server.store.put_stored(request().key, stored("+", sent + 1));
+        client.commit(&mut server, at(sent + 30));
+    }
+    // The first pause is 24 ms at most.
+    client.append(&mut update, "x", at(84));
+    client.commit(&mut server, at(114));
+    assert!(client.is_committed(&mut update));
 }
 
 #[test]
 fn exhausted_update_leaves_no_claim_to_the_next() {
     let mut client = Client::new(&mut server());
     lose(&mut client, 3, at(0));
-    assert_eq!(lose(&mut client, 2, at(100)), [false, true]);
+    assert_eq!(lose(&mut client, 2, at(100)), (vec![false, true], false));
 }
 
 #[test]

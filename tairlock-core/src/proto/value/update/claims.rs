@@ -115,7 +115,7 @@ impl Loser {
     }
 }
 
-/// The step that precedes a write.
+/// The step that precedes a write, or the read that follows a pause.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ClaimUse {
     /// The client learns whether others have claimed slices, and does not wait for those.

@@ -29,12 +29,15 @@ pub(super) struct Conflicts {
     pauses: Option<ConflictPauses>,
     /// The time until which the last conflict counts as recent.
     contended_until: Timestamp,
-    /// The time of the last conflict, if the next write follows it at once. A request ahead of that would make it stale.
+    /// The arrival of the copy for a retry, if the write follows it at once. A request ahead of
+    /// that write would make it stale.
     fresh_since: Option<Timestamp>,
     attempt_time: AttemptTime,
     loser: Option<Loser>,
     /// The pause ahead of the next write, if a slice may take its place.
     deferred_pause: Option<Duration>,
+    /// The end of a pause that a read follows, until that read has its reply.
+    read_at: Option<Timestamp>,
     claims: Claims,
 }
 
@@ -54,9 +57,11 @@ impl Conflicts {
         self.claims.on_committed(now);
     }
 
-    /// Records a conflict of a write whose oldest update is `sequence`, and returns the pause before the next write.
+    /// Records a conflict of a write whose oldest update is `sequence`, and returns the pause
+    /// before the next write.
     ///
-    /// If the pause [is deferred](Self::is_pause_deferred), the updates compute at once, and their write waits.
+    /// If [a read follows the pause](Self::reads_after_pause), that read waits. Otherwise, if the
+    /// pause [is deferred](Self::is_pause_deferred), the updates compute, and their write waits.
     pub(super) fn on_conflict(
         &mut self,
         sequence: u64,
@@ -69,9 +74,10 @@ impl Conflicts {
         let loser = self.loser.get_or_insert(Loser::new(sequence, attempts, now));
         loser.attempts = attempts;
         // Of clients that begin together, one wins each round until pauses spread them out, so an
-        // update with few attempts can spare none. Nearly all of a short timeout is needed for a slice.
-        let is_ordinary_race = attempts.used < ATTEMPTS_BEFORE_PAUSE
-            && attempts.max >= DEFAULT_ATTEMPTS
+        // update with few attempts spends no larger share of them at once than the default does.
+        let at_once = ATTEMPTS_BEFORE_PAUSE * attempts.max.min(DEFAULT_ATTEMPTS) / DEFAULT_ATTEMPTS;
+        // Nearly all of a short timeout is needed for a slice.
+        let is_ordinary_race = attempts.used < at_once
             && now.since(loser.since) < TIME_BEFORE_PAUSE.min(attempts.timeout / 50);
         let new = || ConflictPauses::new(random.next());
         let mut pause = self.pauses.get_or_insert_with(new).after_conflict();
@@ -84,7 +90,39 @@ impl Conflicts {
         } else if self.claims.may_replace_pause(attempts) {
             self.deferred_pause = Some(pause);
         }
+        let reads = !pause.is_zero() && self.is_read_worthwhile(attempts);
+        self.read_at = reads.then_some(now + pause);
         pause
+    }
+
+    /// A pause makes the copy stale, and an update with few attempts can spend none on that. But an
+    /// update with little time could reach its deadline during a read, and its stale write may win.
+    fn is_read_worthwhile(&self, attempts: Attempts) -> bool {
+        attempts.max < DEFAULT_ATTEMPTS
+            && self.attempt_time.total * attempts.max < attempts.timeout / 2
+    }
+
+    /// Returns whether the updates compute only after the pause, and after a read.
+    pub(super) const fn reads_after_pause(&self) -> bool {
+        self.read_at.is_some()
+    }
+
+    /// Returns the step that precedes a read whose oldest update is `sequence`, if there is one.
+    pub(super) fn before_read(&mut self, sequence: u64, now: Timestamp) -> Option<ClaimUse> {
+        let read_at = self.read_at?;
+        // An exhausted update stays in the queue until it is polled, and needs no slice.
+        let goes_on = |it: &&mut Loser| it.sequence == sequence && it.attempts.left() > 0;
+        let deferred_pause = self.deferred_pause.take();
+        Some(match deferred_pause.zip(self.loser.as_mut().filter(goes_on)) {
+            Some((pause, loser)) => self.claims.instead_of(pause, loser, self.attempt_time, now),
+            None => ClaimUse::Wait(read_at),
+        })
+    }
+
+    pub(super) const fn on_read(&mut self, now: Timestamp) {
+        if self.read_at.take().is_some() {
+            self.fresh_since = Some(now);
+        }
     }
 
     /// Returns whether a write has met a conflict since the last commit, or a moment ago, so that the next one may well do so.

@@ -51,9 +51,10 @@ impl Flight {
         access: ValueAccess,
         began_before: u64,
         claim: Option<ClaimUse>,
+        deadline: Timestamp,
         now: Timestamp,
     ) -> Self {
-        let claim_until = now + (group.deadline().since(now) / 2).min(Claim::MAX_AHEAD);
+        let claim_until = now + (deadline.since(now) / 2).min(Claim::MAX_AHEAD);
         let state = claim.map_or(State::Access, State::ClaimDue);
         Self { group, access, began_before, claimed: None, state, claim_until }
     }

@@ -75,10 +75,27 @@ fn attempts_before_pause(conflicts: &mut Conflicts, max: u32, attempt: Duration,
 }
 
 #[test]
+fn update_reads_after_a_pause_only_with_few_attempts_and_enough_time() {
+    for (max, attempt, reads) in [(3, 1, true), (64, 1, false), (5, 499, true), (5, 500, false)] {
+        let mut conflicts = Conflicts::default();
+        attempts_before_pause(&mut conflicts, max, ms(attempt), 0);
+        assert_eq!(conflicts.reads_after_pause(), reads, "{max} attempts of {attempt} ms");
+    }
+}
+
+#[test]
 fn update_retries_at_once_within_its_attempts_and_its_time() {
-    for (max, attempt, expected) in
-        [(64, 1, 24), (500, 1, 24), (63, 1, 2), (64, 9, 8), (64, 10, 6), (64, 300, 2)]
-    {
+    for (max, attempt, expected) in [
+        (64, 1, 24),
+        (500, 1, 24),
+        (63, 1, 24),
+        (20, 1, 8),
+        (10, 1, 4),
+        (7, 1, 2),
+        (64, 9, 8),
+        (64, 10, 6),
+        (64, 300, 2),
+    ] {
         let found = attempts_before_pause(&mut Conflicts::default(), max, ms(attempt), 0);
         assert_eq!(found, expected, "of {max} attempts that take {attempt} ms");
     }
@@ -185,6 +202,15 @@ fn refusal_during_a_deferred_pause_leaves_the_pauses() {
 }
 
 #[test]
+fn refusal_ahead_of_a_read_leaves_the_pause() {
+    let mut conflicts = Conflicts::default();
+    attempts_before_pause(&mut conflicts, 20, ms(0), 0);
+    conflicts.on_claimed(ClaimOutcome::Refused);
+    let step = conflicts.before_read(0, at(0));
+    assert!(matches!(step, Some(ClaimUse::Wait(until)) if until > at(0)), "{step:?}");
+}
+
+#[test]
 fn loser_only_waits_after_32_attempts() {
     let mut conflicts = Conflicts::default();
     lose_twice(&mut conflicts, 2, ms(1), at(0));
@@ -276,7 +302,7 @@ fn only_a_frequent_writer_checks_for_claims() {
 fn flight(step: ClaimUse) -> Flight {
     let op = ValueRequest::new(Key::new("k").unwrap()).remove(1);
     let access = ValueAccess::new(op, ms(300), Timestamp::NEVER, 1, at(0));
-    Flight::new(Group::default(), access, 0, Some(step), at(0))
+    Flight::new(Group::default(), access, 0, Some(step), Timestamp::NEVER, at(0))
 }
 
 #[test]
