@@ -88,6 +88,71 @@ fn loop_leaves_gaps_only_where_nobody_can_queue() {
     }
 }
 
+/// Takes the lock of a quorum at `from`, after `busy` attempts in vain, and holds it for `held`.
+/// Returns the times of the attempts, each of which takes no time.
+fn take(keys: &Arc<Keys>, from: Timestamp, busy: usize, held: Duration) -> Vec<Timestamp> {
+    let mut machine = caller(keys, &request(30_000, 60_000), "me", from);
+    let mut attempts = Vec::new();
+    let mut now = from;
+    while let Err(until) = run(&mut machine, now, |op| match op {
+        Op::Acquire { .. } => {
+            attempts.push(now);
+            Ok(if attempts.len() > busy { Response::Granted } else { Response::Busy })
+        }
+        _ => Err(BackendError::new(BackendErrorKind::Permission, "no tracking")),
+    }) {
+        now = until;
+    }
+    machine.take_ticket().end_hold(None, now + held);
+    attempts
+}
+
+/// Slow pollers beside a loop timed out, because each lucky waiter put off the gap by a second.
+#[test]
+fn loop_that_has_found_the_lock_busy_still_leaves_the_long_gap() {
+    let keys = Arc::default();
+    take(&keys, at(0), 0, ms(600));
+    let released = take(&keys, at(600), 1, ms(600))[1] + ms(600);
+    assert_eq!(take(&keys, released, 0, ms(600)), [released + ms(150)]);
+}
+
+#[test]
+fn client_that_rests_for_a_quarter_of_the_time_leaves_no_long_gap() {
+    for (held, leaves_gap) in [(75, false), (80, true)] {
+        let keys = Arc::default();
+        let mut starts = (0..10_000).step_by(100).map(at);
+        let is_put_off = |start| take(&keys, start, 0, ms(held)) != [start];
+        assert_eq!(starts.any(is_put_off), leaves_gap, "{held} ms of 100");
+    }
+}
+
+#[test]
+fn contender_that_is_not_eager_leaves_no_short_gap() {
+    let keys = Arc::default();
+    let released = take(&keys, at(0), 1, ms(5))[1] + ms(5);
+    assert_eq!(take(&keys, released, 0, ms(5)), [released]);
+}
+
+#[test]
+fn pauses_stay_short_only_after_a_short_hold_of_a_client_that_is_not_eager() {
+    let after_a_loop = [(0, 9_000), (9_150, 6)];
+    for (holds, from, are_short) in [
+        (&[(0, 6)][..], 100, true),
+        (&[], 100, false),
+        (&[(0, 300)], 1_000, false),
+        (&after_a_loop, 9_200, false),
+        (&after_a_loop, 9_400, true),
+    ] {
+        let keys = Arc::default();
+        for &(start, held) in holds {
+            take(&keys, at(start), 0, ms(held));
+        }
+        let attempts = take(&keys, at(from), 16, ms(1));
+        let longest = attempts.windows(2).map(|pair| pair[1].since(pair[0])).max().unwrap();
+        assert_eq!(longest <= ms(20), are_short, "{holds:?}, from {from}: {longest:?}");
+    }
+}
+
 #[test]
 fn loop_of_a_user_without_queues_learns_that_and_leaves_gaps() {
     let (keys, options) = (client(None), request(30_000, 60_000));
