@@ -3,7 +3,7 @@
 mod figures;
 mod fleet;
 mod instance;
-mod link;
+pub mod link;
 mod load;
 mod row;
 mod table;
@@ -53,7 +53,7 @@ pub fn report(rows: &[Row], baseline: Option<&[Row]>) -> Result<bool> {
 }
 
 /// Draws a number above 0 and up to 1.
-fn uniform(random: &mut Random) -> f64 {
+pub fn uniform(random: &mut Random) -> f64 {
     random.between(1, 1_000_000) as f64 / 1e6
 }
 

@@ -11,6 +11,7 @@ mod quorum;
 mod rates;
 #[path = "../../../compat/troubles/table.rs"]
 mod table;
+mod waiters;
 
 use tairlock_offline::world::sleep;
 
