@@ -7,7 +7,7 @@ use tairlock::{
 };
 use tairlock_core::{
     op::{Op, Response},
-    value::{DEFAULT_TIMEOUT, ValueAction, ValueOp, ValueRequest, WriteId},
+    value::{DEFAULT_ATTEMPTS, DEFAULT_TIMEOUT, ValueAction, ValueOp, ValueRequest, WriteId},
 };
 use tairlock_offline::world::{compute, now, random, sleep};
 
@@ -111,12 +111,17 @@ impl Instance {
         let request = ValueRequest::new(Key::new(key_of(value)).expect("a key"));
         let deadline = now() + DEFAULT_TIMEOUT;
         let mut op = ValueOp { key: request.key.clone(), action: ValueAction::Read };
+        let mut attempts = 0;
         while now() < deadline {
             let stored = match self.link.send(&Op::Value(op)).await {
                 Ok(Response::Written(_)) => return true,
                 Ok(Response::Current(stored)) => stored,
                 other => panic!("{other:?}"),
             };
+            if attempts == self.role.max_attempts && attempts < DEFAULT_ATTEMPTS {
+                break;
+            }
+            attempts += 1;
             let mut count = serde_json::from_slice(&stored.value).expect("a number");
             self.body(&mut count, time).await.expect("a body that cannot fail");
             op = request.swap(count.to_string().as_bytes().into(), stored.version, WriteId(0));

@@ -42,16 +42,19 @@ pub enum Subject {
     MultiKey,
     /// The attribute with `guard`, under a lock of the client's own.
     Guarded,
-    /// `EXGET`, and then `EXCAS` until it succeeds.
+    /// `EXGET`, and then `EXCAS` until it succeeds. It obeys only a lowered `max_attempts`.
     Bare,
 }
 
-/// What a load's p99 must reach, beyond the limits that hold for every load.
+/// What a load must reach, beyond the limits that hold for every load.
 #[derive(Clone, Copy, Debug)]
 pub enum Target {
-    /// At most 1.5 times the bare loop's.
+    /// A p99 of at most 1.5 times the bare loop's.
     NearBare,
+    /// A p99 of at most this time.
     AtMost(Duration),
+    /// No more failed calls than the bare loop has with as many attempts.
+    ReliableAsBare,
 }
 
 #[derive(Clone, Debug)]
@@ -70,9 +73,9 @@ pub struct Load {
     pub lasts: Duration,
     /// The time from which calls count for the percentiles.
     pub timed_from: Duration,
-    /// The limits of p50 and p99, as multiples of the baseline's.
+    /// The limits of p50 and of the rate, as multiples of the baseline's.
     pub p50_factor: f64,
-    pub p99_factor: f64,
+    pub rate_factor: f64,
     /// The number of runs for each seed: more than one if a few long waits decide the figures.
     pub repeats: u64,
     pub target: Option<Target>,
@@ -114,7 +117,7 @@ impl Load {
             lasts: ms(3_000),
             timed_from: Duration::ZERO,
             p50_factor: 1.25,
-            p99_factor: 1.25,
+            rate_factor: 0.9,
             repeats: 1,
             target: None,
         }

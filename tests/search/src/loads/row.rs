@@ -15,13 +15,14 @@ pub struct Row {
     pub name: String,
     #[serde(flatten)]
     pub figures: Figures,
-    /// The p99 of the bare loop, for a load with a target.
-    pub bare_p99: Option<f64>,
+    /// The figures of the bare loop, for a load with a target.
+    #[serde(skip)]
+    pub bare: Option<Figures>,
 }
 
 impl Row {
     pub const HEADER: &str = "\
-        | load | p50, ms | p99, ms | updates/s | failed | smallest share | bodies | commands | bare p99 |\n\
+        | load | p50, ms | p99, ms | updates/s | failed | smallest share | bodies | commands | bare p99, failed |\n\
         |---|--:|--:|--:|--:|--:|--:|--:|--:|";
 
     pub fn measure(name: &str, load: &Load, seeds: Range<u64>) -> Self {
@@ -31,16 +32,17 @@ impl Row {
             Figures::of(load, &runs)
         };
         let bare = load.clone().subject(Subject::Bare);
-        let bare_p99 = load.target.map(|_| measure(&bare).p99);
-        Self { name: name.into(), figures: measure(load), bare_p99 }
+        let bare = load.target.map(|_| measure(&bare));
+        Self { name: name.into(), figures: measure(load), bare }
     }
 
     /// Returns the limits that the row breaks, beside the figures of the baseline.
     pub fn objections(&self, load: &Load, before: &Figures) -> Vec<&'static str> {
         let now = &self.figures;
-        let target = load.target.zip(self.bare_p99).map(|(target, bare)| match target {
-            Target::NearBare => 1.5 * bare,
-            Target::AtMost(time) => time.as_secs_f64() * 1e3,
+        let misses_target = load.target.zip(self.bare).is_some_and(|(target, bare)| match target {
+            Target::NearBare => now.p99 > 1.5 * bare.p99,
+            Target::AtMost(time) => now.p99 > time.as_secs_f64() * 1e3,
+            Target::ReliableAsBare => now.failed > bare.failed,
         });
         let has_no_conflicts = load.roles.len() == 1;
         // Eight runs cannot show the spread of rarer failures: in a crowd, the baseline has them on
@@ -48,11 +50,11 @@ impl Row {
         let rare_failures = before.rate * load.lasts.as_secs_f64() / 20_000.0;
         let most_failed = before.most_failed.max(rare_failures);
         let checks = [
-            (target.is_some_and(|it| now.p99 > it), "p99 misses its target"),
+            (misses_target, "it misses its target"),
             (now.failed > most_failed, "more calls fail than in the baseline's worst run"),
             (now.p50 > load.p50_factor * before.p50, "p50 is too far above the baseline's"),
-            (now.p99 > load.p99_factor * before.p99, "p99 is too far above the baseline's"),
-            (now.rate < 0.9 * before.rate, "the rate is below 0.9 times the baseline's"),
+            (now.p99 > 1.25 * before.p99, "p99 is too far above the baseline's"),
+            (now.rate < load.rate_factor * before.rate, "the rate is too far below the baseline's"),
             (now.share < 0.5 * before.share, "the smallest share is below half of the baseline's"),
             (has_no_conflicts && now.commands > 1.01 * before.commands, "it needs more commands"),
         ];
@@ -68,7 +70,8 @@ impl Row {
         for (cell, earlier) in all.iter_mut().zip(before.into_iter().flat_map(cells)) {
             *cell = format!("{earlier} → {cell}");
         }
-        let bare = self.bare_p99.map(shown).unwrap_or_default();
+        let bare = self.bare.map(|it| format!("{}, {}", shown(it.p99), shown(it.failed)));
+        let bare = bare.unwrap_or_default();
         format!("| {} | {} | {bare} |", self.name, all.join(" | "))
     }
 }

@@ -18,12 +18,23 @@ pub fn loads() -> Vec<(String, Load)> {
     let uneven = ["4 at 2000, one 2.2 ms away", "4 loop, one 5.2 ms away"];
     let both = [&everyday[..], &uneven].concat();
     vary("blocking", &both, &|it| Load { is_blocking: true, ..it });
-    vary("5 attempts", &both, &|it| Load { target: None, ..it.max_attempts(5) });
-    vary("10 attempts", &both, &|it| Load { target: None, ..it.max_attempts(10) });
-    for count in [4, 10] {
-        let together = ["8 together", "32 together"];
-        vary(&format!("{count} attempts"), &together, &|it| it.max_attempts(count));
-    }
+    let with_attempts = |count| move |it: Load| Load { target: None, ..it.max_attempts(count) };
+    vary("3 attempts", &["4 at 500"], &|it| it.max_attempts(3).target(Target::ReliableAsBare));
+    vary("5 attempts", &["4 at 500"], &|it| it.max_attempts(5).target(Target::ReliableAsBare));
+    vary("5 attempts", &everyday[1..], &with_attempts(5));
+    vary("5 attempts", &["4 at 2000, one 2.2 ms away"], &with_attempts(5));
+    // The distant client gets its slices, whereas with 0.1.10 its calls fail. The next baseline
+    // ends this allowance.
+    vary("5 attempts", &["4 loop, one 5.2 ms away"], &|it| Load {
+        rate_factor: 0.7,
+        ..it.max_attempts(5)
+    });
+    vary("10 attempts", &both, &with_attempts(10));
+    vary("20 attempts", &["4 at 500"], &|it| it.max_attempts(20).target(Target::NearBare));
+    vary("4 attempts", &["8 together", "32 together"], &with_attempts(4));
+    vary("10 attempts", &["8 together"], &with_attempts(10));
+    // About one run in ten has a failed call, so eight runs cannot show the spread.
+    vary("10 attempts", &["32 together"], &|it| Load { repeats: 12, ..it.max_attempts(10) });
     let frugal = |role: &mut Role| role.max_attempts = 10;
     vary("one has 10 attempts", &both, &|it| Load { target: None, ..it.but_one(frugal) });
     vary("from 2 s on", &["4 at 500, burst", "32 at 300, burst"], &|it| Load {
@@ -41,8 +52,6 @@ pub fn loads() -> Vec<(String, Load)> {
 
 fn plain_loads() -> Vec<(&'static str, Load)> {
     let random = Load::random;
-    // The bare loop cannot carry such a load, so retries at once only delay the claims.
-    let overload = |clients, rate| Load { p99_factor: 1.5, ..random(clients, rate) };
     let nonstop = |clients| Load::looping(clients, 1, Duration::ZERO);
     let away = |micros| move |role: &mut Role| role.round_trip = us(micros);
     let slow = |millis| move |role: &mut Role| role.body = ms(millis);
@@ -74,7 +83,7 @@ fn plain_loads() -> Vec<(&'static str, Load)> {
         ("32 at 1200", random(32, 1_200)),
         ("32 at 4000", random(32, 4_000)),
         ("200 at 800", random(200, 800)),
-        ("200 at 1500", overload(200, 1_500)),
+        ("200 at 1500", random(200, 1_500)),
         ("4 at 300, body 2 ms", random(4, 300).body(ms(2))),
         ("4 at 8, body 50 ms", random(4, 8).body(ms(50))),
         ("4 at 2000, 0.2 ms away", random(4, 2_000).round_trip(us(200))),
@@ -84,7 +93,7 @@ fn plain_loads() -> Vec<(&'static str, Load)> {
         ("4 at 12, 30 ms away", random(4, 12).round_trip(ms(30))),
         ("4 at 200, 30 ms away", random(4, 200).round_trip(ms(30)).lasting(long)),
         ("16 at 30, 30 ms away", random(16, 30).round_trip(ms(30))),
-        ("4 at 2000, one 2.2 ms away", overload(4, 2_000).but_one(away(2_200))),
+        ("4 at 2000, one 2.2 ms away", random(4, 2_000).but_one(away(2_200))),
         ("4 at 500, one 5.2 ms away", Load { repeats: 16, ..random(4, 500) }.but_one(away(5_200))),
         ("4 at 500, one 30 ms away", random(4, 500).but_one(away(30_000)).lasting(long)),
         (
@@ -100,8 +109,7 @@ fn plain_loads() -> Vec<(&'static str, Load)> {
         ("8 together", Load::together(8)),
         ("32 together", Load::together(32)),
         ("100 together", Load::together(100)),
-        // The retries at once are in vain here, and delay the pauses by 50 ms.
-        ("200 together", Load { p50_factor: 1.5, ..Load::together(200) }),
+        ("200 together", Load::together(200)),
         ("1 at 20, beside a bare loop", random(2, 40).but_one(foreign).lasting(ms(1_200))),
         ("4 at 1200, beside 3 multi-key", random(5, 1_500).but_one(multi_key).lasting(long / 2)),
         (
@@ -110,8 +118,7 @@ fn plain_loads() -> Vec<(&'static str, Load)> {
         ),
         (
             "4 at 480, beside 1 multi-key of 10 ms",
-            // The others wait for the slow update's claims, so that fewer of its calls fail.
-            Load { p99_factor: 2.0, ..random(5, 600) }.but_one(slow_multi_key).lasting(long),
+            random(5, 600).but_one(slow_multi_key).lasting(long),
         ),
         ("1 at 10, timeout 75 ms, beside a loop", nonstop(2).but_one(hurried)),
         ("1 loop", nonstop(1).round_trip(us(200))),

@@ -18,10 +18,10 @@ fn row_beyond_a_limit_is_rejected() {
     let load = Load::random(1, 100).target(Target::NearBare);
     let row = Row::measure("", &load, 0..1);
     let usual = row.figures;
-    let with = |figures| Row { figures, bare_p99: Some(usual.p99), ..row.clone() };
+    let with = |figures| Row { figures, bare: Some(usual), ..row.clone() };
     assert_eq!(with(usual).objections(&load, &usual), [""; 0]);
     for (worse, objection) in [
-        (Row { bare_p99: Some(usual.p99 / 1.6), ..row.clone() }, "target"),
+        (Row { bare: Some(Figures { p99: usual.p99 / 1.6, ..usual }), ..row.clone() }, "target"),
         (with(Figures { failed: 0.125, ..usual }), "fail"),
         (with(Figures { p50: usual.p50 * 1.3, ..usual }), "p50"),
         (with(Figures { p99: usual.p99 * 1.3, ..usual }), "p99 is"),
