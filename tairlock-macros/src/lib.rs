@@ -21,26 +21,28 @@ use crate::syntax::{
 };
 
 // The pages link to the types of `tairlock` and `tairlock-sync`, so only those crates show them.
-// They read the pages from the compiled crate, in which `doc` is not set.
-#[cfg_attr(
-    doc,
-    doc = "Runs a function under a distributed lock. See `tairlock::distributed_lock`."
-)]
-#[cfg_attr(not(doc), doc = include_str!("docs/distributed_lock.md"))]
+// They read the pages from the compiled crate, in which `doc` is not set. A macro chooses the
+// text, because rust-analyzer shows no page behind a `cfg_attr`.
+#[cfg(doc)]
+macro_rules! include_str {
+    ($page:literal) => {
+        "See the attribute of this name in `tairlock`."
+    };
+}
+
+#[doc = include_str!("docs/distributed_lock.md")]
 #[proc_macro_attribute]
 pub fn distributed_lock(args: TokenStream, item: TokenStream) -> TokenStream {
     expand(DISTRIBUTED_LOCK, args.into(), item.into()).into()
 }
 
-#[cfg_attr(doc, doc = "Updates a stored value atomically. See `tairlock::optimistic_retry`.")]
-#[cfg_attr(not(doc), doc = include_str!("docs/optimistic_retry.md"))]
+#[doc = include_str!("docs/optimistic_retry.md")]
 #[proc_macro_attribute]
 pub fn optimistic_retry(args: TokenStream, item: TokenStream) -> TokenStream {
     expand(OPTIMISTIC_RETRY, args.into(), item.into()).into()
 }
 
-#[cfg_attr(doc, doc = "Runs a function once per key. See `tairlock::run_once`.")]
-#[cfg_attr(not(doc), doc = include_str!("docs/run_once.md"))]
+#[doc = include_str!("docs/run_once.md")]
 #[proc_macro_attribute]
 pub fn run_once(args: TokenStream, item: TokenStream) -> TokenStream {
     expand(RUN_ONCE, args.into(), item.into()).into()

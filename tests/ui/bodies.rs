@@ -201,3 +201,14 @@ mod beside_unit_structs {
         }
     }
 }
+
+type Later = BoxFuture<'static, Done>;
+
+#[expect(deprecated)]
+#[distributed_lock(key = "k")]
+fn returns_early_behind_an_alias(is_early: bool) -> Later {
+    if is_early {
+        return Box::pin(async { Ok(()) });
+    }
+    Box::pin(async move { Ok(()) })
+}

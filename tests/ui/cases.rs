@@ -49,7 +49,7 @@ fn branch_under_each_attribute_has_a_coverage_region() {
     let (counted, missed): (Vec<_>, Vec<_>) = branches
         .map(|(_, number)| number)
         .partition(|number| mir.contains(&format!("=> src/lib.rs:{number}:")));
-    assert_eq!((counted.len(), missed), (10, vec![]));
+    assert_eq!((counted.len(), missed), (11, vec![]));
 }
 
 #[test]
@@ -67,6 +67,8 @@ fn missing_crate_error_names_the_crate() {
     let dependencies = [("tairlock-macros", "tairlock-macros", "features = []")];
     let output = check("missing", 2024, &dependencies, &[], source);
     let output = output.expect_err("no attribute can expand");
+    let for_alias = "; if the function returns a future, write that type in full";
+    assert!(output.contains(for_alias), "{output}");
     for attribute in ["distributed_lock", "optimistic_retry"] {
         for remedy in [
             "on an `async fn` needs the crate `tairlock`",
@@ -139,6 +141,20 @@ fn clippy_checks_the_body() {
             println!(\"in a blocking body\");
             Ok(1)
         }
+        #[derive(Clone)]
+        pub struct Shop(Option<u8>);
+        #[warn(clippy::unwrap_used)]
+        impl Shop {
+            #[tairlock::distributed_lock(key = \"a\", on_cancel = finish_on_clone)]
+            pub async fn locked(&self) -> Result<u8, tairlock::Error> {
+                let limit = (self.0.unwrap_or(1));
+                Ok(limit + self.0.unwrap())
+            }
+            #[tairlock::run_once(key = \"a\", on_cancel = finish_on_clone)]
+            pub async fn once(&self) -> Result<u8, tairlock::Error> {
+                Ok(self.0.unwrap())
+            }
+        }
     ";
     let dependencies = [
         ("tairlock", "tairlock", "features = ['tokio', 'macros', 'serde']"),
@@ -152,10 +168,21 @@ fn clippy_checks_the_body() {
         (13, "print_stdout"),
         (18, "print_stdout"),
         (23, "print_stdout"),
+        (33, "unwrap_used"),
+        (37, "unwrap_used"),
     ] {
         assert!(output.contains(&format!("src/lib.rs:{line}:")), "line {line}, {lint}: {output}");
         assert!(output.contains(lint), "{lint}: {output}");
     }
+    // `cargo fix` applies this suggestion, which must keep the call.
+    assert!(output.contains("let limit = self.0.unwrap_or(1);"), "{output}");
+}
+
+/// rust-analyzer shows no page on hover that stands behind a `cfg_attr`.
+#[test]
+fn pages_of_the_attributes_have_no_condition() {
+    let source = include_str!("../../tairlock-macros/src/lib.rs");
+    assert_eq!(source.matches("#[doc = include_str!(").count(), 3);
 }
 
 fn has_clippy() -> bool {

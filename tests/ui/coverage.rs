@@ -6,6 +6,7 @@ use tairlock::{distributed_lock, optimistic_retry, run_once};
 
 type Count = Result<u8, tairlock::Error>;
 
+#[derive(Clone)]
 pub struct Service<T>(T);
 
 impl<T> Service<T> {
@@ -79,6 +80,19 @@ impl<T> Service<T> {
     pub async fn stacked(#[value] _value: &mut u8, n: u8) -> Count {
         if n > 1 {
             return Ok(0); // untested
+        }
+        Ok(n)
+    }
+}
+
+impl<T: Clone + Send + Sync + 'static> Service<T> {
+    fn note(&self) {}
+
+    #[distributed_lock(key = "lock", on_cancel = finish_on_clone)]
+    pub async fn on_clone(&self, n: u8) -> Count {
+        if n > 1 {
+            self.note(); // untested
+            return Ok(0);
         }
         Ok(n)
     }

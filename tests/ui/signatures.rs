@@ -374,3 +374,28 @@ fn spawned<T>() {
         finish_below(any()),
     ));
 }
+
+/// The attributes ask rustc for the output of a future, which must not fail for these types.
+pub mod unwritten_outputs {
+    use std::{future::Future, pin::Pin};
+
+    use futures_util::future::LocalBoxFuture;
+    use tairlock::{Error, distributed_lock, optimistic_retry};
+
+    type BoxFuture<T> = Box<dyn Future<Output = T>>;
+
+    #[distributed_lock(key = "k")]
+    pub fn pinned_outside() -> Pin<BoxFuture<Result<(), Error>>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    #[distributed_lock(key = "k")]
+    pub fn opaque_future() -> Pin<Box<impl Future>> {
+        Box::pin(async { Ok::<_, Error>(()) })
+    }
+
+    #[optimistic_retry]
+    pub fn opaque_output() -> LocalBoxFuture<'static, Result<impl Sized, Error>> {
+        Box::pin(async { Ok(()) })
+    }
+}

@@ -44,8 +44,12 @@ impl Warnings {
         if let Ok(function) = syn::parse2::<Function>(item.clone())
             && let Body::Block(body) = &function.body
         {
-            warnings.early_return(&function, body, &attributes);
-            warnings.lost_record(&function, body, &attributes);
+            let accepts_any_result = groups.iter().all(|group| group.accepts_any_result);
+            if returns_future(&function.sig, body, accepts_any_result) {
+                warnings.early_return(&function, body, &attributes);
+            }
+            let kind = BodyKind::of(&function.sig, body, accepts_any_result);
+            warnings.lost_record(&function, body, kind, &attributes);
         }
         warnings
     }
@@ -125,10 +129,7 @@ impl Warnings {
     /// Warns about a `return` in front of the async block that ends a plain function.
     fn early_return(&mut self, function: &Function, body: &Group, attributes: &[Attribute]) {
         // Such a branch cannot reach a `#[value]`, so it misses nothing of an update.
-        if function.sig.asyncness.is_some()
-            || !returns_future(&function.sig)
-            || attributes.iter().all(Attribute::updates_value)
-        {
+        if function.sig.asyncness.is_some() || attributes.iter().all(Attribute::updates_value) {
             return;
         }
         let message = "the attribute covers only the last async block, so the future that is \
@@ -139,11 +140,17 @@ impl Warnings {
     }
 
     /// Warns about a field that is meant for a span outside of the lock.
-    fn lost_record(&mut self, function: &Function, body: &Group, attributes: &[Attribute]) {
+    fn lost_record(
+        &mut self,
+        function: &Function,
+        body: &Group,
+        kind: BodyKind,
+        attributes: &[Attribute],
+    ) {
         if attributes.iter().all(|it| it.name == OPTIMISTIC_RETRY) {
             return;
         }
-        let locked = match (function.sig.asyncness, BodyKind::of(&function.sig, body)) {
+        let locked = match (function.sig.asyncness, kind) {
             (None, BodyKind::NestedAsync(nested)) => statements(&nested.block),
             _ => statements(body),
         };

@@ -101,7 +101,13 @@ impl Model {
         }
         validate::check_signature(&NAMES, &function, &mut errors);
         let body = validate::find_body(&NAMES, &function, &mut errors);
-        let body_kind = validate::find_body_kind(&NAMES, &mut function.sig, &body, &mut errors);
+        let body_kind = validate::find_body_kind(
+            &NAMES,
+            &mut function.sig,
+            &body,
+            group.accepts_any_result,
+            &mut errors,
+        );
         check_result([&sig_with_value, &function.sig], &body_kind, &mut errors);
         let krate =
             find_crate(&options, &function.sig, &body_kind, &mut errors).unwrap_or_default();
@@ -264,6 +270,10 @@ fn check_result(sigs: [&Signature; 2], body_kind: &BodyKind, errors: &mut Errors
         (_, ReturnType::Default) => None,
     };
     let Some(output) = output else { return };
+    // In `<BoxFuture<'_, u8> as Future>::Output`, the future borrows, and its output need not.
+    if matches!(&output, Type::Path(path) if path.qself.is_some()) {
+        return;
+    }
     let found = sigs.into_iter().find_map(|sig| returns::find_exclusive_borrow(sig, &output));
     if let Some((at, from)) = found {
         errors.at(

@@ -7,7 +7,7 @@ use proc_macro2::{Group, Ident, Span, TokenStream, TokenTree};
 use quote::quote_spanned;
 use syn::{Attribute, FnArg, Pat, PatType, Signature, parse::Parser};
 
-use super::arguments::take_names;
+use super::{arguments::take_names, async_body::is_punct};
 
 /// Moves the patterns in `block` into `sig`. Returns the block with a `let name = name;` for each name.
 pub(crate) fn restore_patterns(sig: &mut Signature, block: &Group) -> Group {
@@ -74,8 +74,4 @@ fn moved_argument(group: &Group) -> Option<Ident> {
 
 fn is_named(argument: &PatType, name: &Ident) -> bool {
     matches!(&*argument.pat, Pat::Ident(pat) if pat.ident == *name)
-}
-
-fn is_punct(tree: &TokenTree, character: char) -> bool {
-    matches!(tree, TokenTree::Punct(punct) if punct.as_char() == character)
 }

@@ -8,7 +8,7 @@ use proc_macro2::{Punct, Spacing, Span, TokenStream, TokenTree};
 use quote::ToTokens;
 use syn::{Attribute, Error, spanned::Spanned};
 
-use super::function::Function;
+use super::{async_body::is_punct, function::Function};
 
 /// The name of `#[distributed_lock]`.
 pub(crate) const DISTRIBUTED_LOCK: &str = "distributed_lock";
@@ -34,6 +34,13 @@ pub(crate) struct OwnAttribute {
     pub(crate) span: Span,
 }
 
+impl OwnAttribute {
+    fn has_option(&self, name: &str) -> bool {
+        let trees = Vec::from_iter(self.args.clone());
+        trees.windows(2).any(|pair| pair[0].to_string() == name && is_punct(&pair[1], '='))
+    }
+}
+
 /// Attributes of the same name that are expanded together.
 ///
 /// Adjacent locks are acquired in the order in which they are written. A function has one retry loop, so
@@ -49,6 +56,9 @@ pub(crate) struct AttributeGroup {
     pub(crate) is_under_once: bool,
     /// Whether the group is under `#[run_once]` and directly around the program's body, whose start it must report.
     pub(crate) begins_work: bool,
+    /// Whether the function's attributes allow a blocking function of any return type. All others
+    /// need a `Result`, an `Option` or `()`, or are for async functions.
+    pub(crate) accepts_any_result: bool,
     /// The options of the attributes around the group. An argument that only they use is not unused.
     pub(crate) outer_options: TokenStream,
 }
@@ -65,6 +75,7 @@ impl AttributeGroup {
             is_outermost: outer.is_empty(),
             is_under_once: is_under(RUN_ONCE),
             begins_work: false,
+            accepts_any_result: false,
             outer_options: attributes.map(|attribute| attribute.args.clone()).collect(),
         }
     }
@@ -97,6 +108,10 @@ pub(crate) fn take(
     }
     if let Some(lowest) = groups.last_mut() {
         lowest.begins_work = lowest.is_under_once;
+    }
+    if let [only] = &mut groups[..] {
+        let accepts = |it: &OwnAttribute| it.has_option("or_else") && !it.has_option("on_cancel");
+        only.accepts_any_result = name == DISTRIBUTED_LOCK && only.attributes.iter().all(accepts);
     }
     (groups, function.into_token_stream())
 }

@@ -40,15 +40,18 @@ impl RuntimeCrate {
             Ok(FoundCrate::Name(name)) => name,
             // The unit tests expand attributes in this crate, which depends on neither client.
             Err(proc_macro_crate::Error::CrateNotFound { .. }) if !cfg!(test) => {
-                let kind = match self {
-                    Self::Async => "an `async fn`",
-                    Self::Blocking => "a plain `fn`",
+                let (kind, other_remedy) = match self {
+                    Self::Async => ("an `async fn`", ""),
+                    Self::Blocking => (
+                        "a plain `fn`",
+                        "; if the function returns a future, write that type in full",
+                    ),
                 };
                 return Err(Error::new(
                     span,
                     format!(
                         "`#[{attribute}]` on {kind} needs the crate `{package}`: add it \
-                         to the dependencies, or say where it is with `crate = …`"
+                         to the dependencies, or say where it is with `crate = …`{other_remedy}"
                     ),
                 ));
             }

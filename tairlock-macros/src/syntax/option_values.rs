@@ -113,7 +113,19 @@ impl Using {
         let (span, expr) = (Span::mixed_site(), &self.0);
         let first = expr.to_token_stream().into_iter().next();
         let at = first.map_or(span, |first| first.span().resolved_at(span));
-        quote_spanned!(at=> &(#expr))
+        reference_to(expr, at)
+    }
+}
+
+/// Returns `&expr` for an argument, where `expr` may be anything that derefs to the expected type.
+pub(crate) fn reference_to(expr: &Expr, at: Span) -> TokenStream {
+    match expr {
+        Expr::Call(_) | Expr::Field(_) | Expr::MethodCall(_) | Expr::Path(_) => {
+            quote_spanned!(at=> &(#expr))
+        }
+        // rustc would expect a `Client` from each branch of a `?` or an `if`, and refuse a
+        // `&Client`. The tuple hides the expected type.
+        _ => quote_spanned!(at=> (&(#expr),).0),
     }
 }
 

@@ -2,10 +2,11 @@
 
 use proc_macro2::{Delimiter, Group, Ident, TokenStream, TokenTree};
 
-/// Returns `tokens` with `name` in place of each `self` that is the method's receiver.
+/// Returns `tokens` with `name` in place of each `self` that is the method's receiver, or with
+/// `before_dot` if a field or a method follows.
 ///
 /// A `self` that is missed here, as in `"{self:?}"`, still borrows from the caller, and rustc rejects that.
-pub(crate) fn rename_self(tokens: TokenStream, name: &Ident) -> TokenStream {
+pub(crate) fn rename_self(tokens: TokenStream, name: &Ident, before_dot: &Ident) -> TokenStream {
     let trees: Vec<TokenTree> = tokens.into_iter().collect();
     let mut is_in_item = false;
     let rename = |(at, tree): (usize, &TokenTree)| {
@@ -17,6 +18,10 @@ pub(crate) fn rename_self(tokens: TokenStream, name: &Ident) -> TokenStream {
         }
         match tree {
             TokenTree::Ident(word) if word == "self" && !is_path_separator(rest) => {
+                // For `"{}", self`, clippy would advise `"{self_clone}"` if it took that name
+                // for the user's.
+                let has_dot = matches!(rest, [TokenTree::Punct(next), ..] if next.as_char() == '.');
+                let name = if has_dot { before_dot } else { name };
                 Ident::new(&name.to_string(), name.span().located_at(word.span())).into()
             }
             TokenTree::Ident(word) if word == "fn" || word == "use" => {
@@ -25,7 +30,8 @@ pub(crate) fn rename_self(tokens: TokenStream, name: &Ident) -> TokenStream {
                 tree.clone()
             }
             TokenTree::Group(group) => {
-                let mut renamed = Group::new(group.delimiter(), rename_self(group.stream(), name));
+                let mut renamed =
+                    Group::new(group.delimiter(), rename_self(group.stream(), name, before_dot));
                 renamed.set_span(group.span());
                 renamed.into()
             }

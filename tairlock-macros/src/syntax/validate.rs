@@ -71,12 +71,13 @@ pub(crate) fn find_body_kind(
     names: &AttributeNames,
     sig: &mut Signature,
     body: &Group,
+    accepts_any_result: bool,
     errors: &mut Errors,
 ) -> BodyKind {
     if sig.asyncness.is_some() {
         return BodyKind::Plain;
     }
-    let mut body_kind = BodyKind::of(sig, body);
+    let mut body_kind = BodyKind::of(sig, body, accepts_any_result);
     if let BodyKind::NestedAsync(nested) = &mut body_kind {
         nested.block = restore_patterns(sig, &nested.block);
     }

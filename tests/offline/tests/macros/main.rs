@@ -5,7 +5,9 @@
 mod asynchronous;
 mod attribute_order;
 mod blocking;
+mod borrowed_options;
 mod drop_order;
+mod future_aliases;
 mod hold_limits;
 mod hygiene;
 mod keys;

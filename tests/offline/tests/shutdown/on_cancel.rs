@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicU32, Ordering::Relaxed},
 };
 
-use futures_util::future::poll_immediate;
+use futures_util::future::{BoxFuture, poll_immediate};
 use tairlock::{
     Error, LossReason, default_client, distributed_lock,
     testing::{TestStore, set_default, with_default},
@@ -155,4 +155,25 @@ async fn integers_are_seconds() {
     assert!(timeout(secs(1), till.pay(1)).await.is_err());
     let holder = till.locks.inspect("till").await.unwrap().expect("a holder");
     assert!((secs(19)..=secs(20)).contains(&holder.remaining().unwrap()), "{holder:?}");
+}
+
+#[tokio::test]
+async fn variable_with_the_name_of_the_clone_keeps_its_meaning() {
+    #[derive(Clone)]
+    struct Shop(tairlock::Client, u8);
+    impl Shop {
+        #[distributed_lock(key = "k", using = self.0, on_cancel = finish_on_clone)]
+        async fn local(&self) -> Result<[u8; 2], Error> {
+            let self_clone = Self(self.0.clone(), 2);
+            Ok([self.1, self_clone.1])
+        }
+
+        #[distributed_lock(key = "k", using = self.0, on_cancel = finish_on_clone)]
+        fn formatted(&self, self_clone: u8) -> BoxFuture<'_, Result<String, Error>> {
+            Box::pin(async move { Ok(format!("{} {self_clone}", self.1)) })
+        }
+    }
+    let shop = Shop(tairlock::Client::in_memory(), 1);
+    assert_eq!(shop.local().await.unwrap(), [1, 2]);
+    assert_eq!(shop.formatted(2).await.unwrap(), "1 2");
 }
