@@ -5,7 +5,7 @@ use std::{convert::Infallible, env, path::PathBuf, time::Duration};
 use clap::{Arg, Args};
 use tairlock_core::driver::redis::deployment::{Naming, TargetSettings, is_on, unquoted};
 
-use super::time::timeout;
+use super::time;
 
 /// The server, and how to reach it.
 #[derive(Args, Debug)]
@@ -134,7 +134,7 @@ pub(crate) struct TargetArguments {
         env = "TAIRLOCK_TIMEOUT", hide_env_values = true,
         value_name = "TIME",
         default_value = "1s",
-        value_parser = |text: &str| timeout(unquoted(text))
+        value_parser = |text: &str| time::parse(unquoted(text))
     )]
     pub(crate) timeout: Duration,
 }

@@ -1,9 +1,10 @@
 //! Durations on the command line.
 
-use std::{sync::Once, time::Duration};
+use std::{env, sync::Once, time::Duration};
 
+use clap::{ArgMatches, parser::ValueSource};
 use tairlock_core::{
-    driver::redis::deployment::timeout_doubt,
+    driver::redis::deployment::{doubt_warnings, timeout_doubt, unquoted},
     time::grammar::{self, ParsedTime, TimeError, UNIT_NAMES},
 };
 
@@ -14,25 +15,37 @@ pub(crate) const FOREVER: Duration = Duration::from_secs(100 * 31_557_600);
 
 /// Parses a time, and warns of one that was probably meant otherwise.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    parse(text, None)
+    warn_of_doubt(text, None);
+    parse(text)
 }
 
-/// As [`duration`], and also warns of a number that looks like milliseconds.
-pub(super) fn timeout(text: &str) -> Result<Duration, String> {
-    parse(text, timeout_doubt(text))
+/// Warns of a doubtful timeout, in the flag or else in its variable.
+///
+/// The flag's parser cannot do that, because clap also gives it a variable that the flag overrides.
+pub(crate) fn warn_of_timeout(matches: &ArgMatches) {
+    if matches.value_source("timeout") == Some(ValueSource::EnvVariable) {
+        doubt_warnings(&["timeout"], env::var_os).iter().for_each(|warning| report(warning));
+    } else if let Some(text) = matches.get_raw("timeout").and_then(|mut it| it.next()?.to_str()) {
+        let text = unquoted(text);
+        warn_of_doubt(text, timeout_doubt(text));
+    }
 }
 
-fn parse(text: &str, own_doubt: Option<&str>) -> Result<Duration, String> {
+fn warn_of_doubt(text: &str, own_doubt: Option<&str>) {
     // The arguments are parsed again to print a usage error.
     static WARNED: Once = Once::new();
+    if let Ok(ParsedTime { time, doubt }) = grammar::parse(text)
+        && let Some(doubt) = doubt.or(own_doubt)
+    {
+        let read = humantime::format_duration(time);
+        WARNED.call_once(|| report(&format!("\"{text}\" is read as {read}: {doubt}")));
+    }
+}
+
+/// Parses a time without a warning.
+pub(super) fn parse(text: &str) -> Result<Duration, String> {
     let cause = match grammar::parse(text) {
-        Ok(ParsedTime { time, doubt }) => {
-            if let Some(doubt) = doubt.or(own_doubt) {
-                let read = humantime::format_duration(time);
-                WARNED.call_once(|| report(&format!("\"{text}\" is read as {read}: {doubt}")));
-            }
-            return Ok(time.min(FOREVER));
-        }
+        Ok(parsed) => return Ok(parsed.time.min(FOREVER)),
         Err(TimeError::Malformed) => "it is not a time".to_owned(),
         Err(TimeError::Negative) => "it is negative".to_owned(),
         Err(TimeError::TooLong) => "it is too long".to_owned(),

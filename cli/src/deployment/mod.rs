@@ -46,7 +46,7 @@ impl Deployment {
     fn parse(arguments: &TargetArguments) -> Result<Self, ConfigError> {
         choose_cryptography();
         warn_of_padding(&arguments.prefix);
-        // The parser of `--timeout` has explained the time in that flag's variable.
+        // `warn_of_timeout` has explained the timeout.
         doubt_warnings(&["ttl", "confirm"], env::var_os).iter().for_each(|warning| report(warning));
         let mut options = UrlOptions::default();
         let servers = arguments.settings().open(&mut options)?;

@@ -49,6 +49,23 @@ fn long_timeout_without_a_unit_is_explained_once() {
 }
 
 #[test]
+fn doubtful_timeout_is_named_only_where_it_applies() {
+    let (_server, cli) = server();
+    for (arguments, subjects) in [
+        ("run job true", &["tairlock: TAIRLOCK_TIMEOUT"][..]),
+        ("run job --timeout 30s true", &[]),
+        ("--timeout 30s run job true", &[]),
+        ("run job --timeout 600 true", &["tairlock: \"600\""]),
+    ] {
+        let mut command = Command::new("env");
+        command.args(["TAIRLOCK_TIMEOUT=500", TAIRLOCK]).args(arguments.split(' '));
+        let ran = cli.output_of(&mut command);
+        let found = ran.stderr.lines().filter_map(|line| line.split(" is read as ").next());
+        assert_eq!(Vec::from_iter(found), subjects, "{arguments}");
+    }
+}
+
+#[test]
 fn messages_name_flags() {
     let (_server, cli) = server();
     let _holder = cli.hold(&["busy"]);
