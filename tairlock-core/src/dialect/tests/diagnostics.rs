@@ -148,3 +148,15 @@ fn server_more_than_half_full_of_connections_gets_a_notice() {
         }
     }
 }
+
+#[test]
+fn notice_on_connections_ends_with_the_keepalive_that_it_advises() {
+    for (seconds, count) in [("0", 1), ("1", 0), ("15", 0), ("16", 1)] {
+        let diagnosis = diagnosis(&[
+            ("INFO", bytes("connected_clients:26\r\nmaxclients:50\r\n")),
+            ("CONFIG GET tcp-keepalive", word("tcp-keepalive", &[bytes(seconds)])),
+        ]);
+        let report = Examination::of_server("a:6379", diagnosis, None).report;
+        assert_eq!(report.about("connections").count(), count, "{seconds}");
+    }
+}
