@@ -15,6 +15,11 @@ macro_rules! stack {
             #[$tairlock::distributed_lock(key = "job", wait = "1h", using = $client)]
             $($function)*);
     };
+    ($tairlock:ident, $client:ident, [free $($rest:ident)*], $($function:tt)*) => {
+        stack!($tairlock, $client, [$($rest)*],
+            #[$tairlock::distributed_lock(key = "free", using = $client)]
+            $($function)*);
+    };
     ($tairlock:ident, $client:ident, [once $($rest:ident)*], $($function:tt)*) => {
         stack!($tairlock, $client, [$($rest)*],
             #[$tairlock::run_once(key = "run", using = $client)]
@@ -60,11 +65,17 @@ macro_rules! orders {
 
             #[tokio::test(start_paused = true)]
             async fn begun_body_gets_its_nested_lock() {
-                let store = tairlock::testing::TestStore::with_tokio_time();
-                let running = tokio::spawn(job(store.client()));
-                tokio::time::sleep(secs(1)).await;
-                assert!(store.client().shutdown(secs(60)).await);
-                running.await.unwrap().unwrap();
+                assert_begun_body_finishes(job).await;
+            }
+
+            #[tokio::test(start_paused = true)]
+            async fn begun_body_can_call_the_job() {
+                #[tairlock::distributed_lock(key = "caller", using = client)]
+                async fn caller(client: tairlock::Client) -> Result<(), Error> {
+                    tokio::time::sleep(secs(2)).await;
+                    job(client).await
+                }
+                assert_begun_body_finishes(caller).await;
             }
 
             #[test]
@@ -77,12 +88,25 @@ macro_rules! orders {
 
 orders! {
     lock_below_once: [lock once];
+    second_lock_below_once: [lock free once];
+    second_lock_below_update_below_once: [lock update free once] count;
     once_below_lock: [once lock];
     lock_below_update: [lock update] count;
     update_below_lock: [update lock] count;
     lock_below_update_below_once: [lock update once] count;
     update_below_lock_below_once: [update lock once] count;
     update_below_once_below_lock: [update once lock] count;
+}
+
+async fn assert_begun_body_finishes<F>(job: fn(tairlock::Client) -> F)
+where
+    F: Future<Output = Result<(), Error>> + Send + 'static,
+{
+    let store = tairlock::testing::TestStore::with_tokio_time();
+    let running = tokio::spawn(job(store.client()));
+    tokio::time::sleep(secs(1)).await;
+    assert!(store.client().shutdown(secs(60)).await);
+    running.await.unwrap().unwrap();
 }
 
 async fn assert_async_waiter_is_refused<F>(job: fn(tairlock::Client) -> F)
