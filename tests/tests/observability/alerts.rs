@@ -85,6 +85,17 @@ impl Instance {
         }
     }
 
+    /// Releases a lock in each of these `minutes`, and returns their scrapes.
+    async fn serve_for(&self, store: &TestStore, minutes: usize) -> Vec<Scrape> {
+        let mut scrapes = Vec::new();
+        for _ in 0..minutes {
+            drop(store.run(self.lock()).await.expect("a free lock"));
+            store.advance(Duration::from_secs(60)).await;
+            scrapes.push(self.scrape());
+        }
+        scrapes
+    }
+
     async fn suffer(&self, store: &TestStore, incident: &str) {
         if incident.starts_with("outage") {
             store.inject(Fault::outage());
@@ -253,6 +264,32 @@ async fn no_rule_fires_in_a_rolling_restart() {
     scrapes.extend([old.scrape(), Scrape::new(), new.scrape()]);
     let scrapes: Vec<_> = scrapes.iter().map(|scrape| (scrape, 2)).collect();
     evaluate(&[case("a rolling restart", &scrapes, &[(EVER, 30, &[])])]);
+}
+
+#[tokio::test]
+async fn hung_lock_alerts_while_others_of_its_name_are_released() {
+    recorder::listen();
+    let store = TestStore::new();
+    let instance = Instance::new(&store, "one hung order");
+    let hung = store.run(instance.client.lock("hung").name(instance.name).acquire()).await;
+    let mut scrapes = instance.serve_for(&store, 32).await;
+    drop(hung);
+    let _young = store.run(instance.client.lock("young").name(instance.name).acquire()).await;
+    scrapes.extend(instance.serve_for(&store, 2).await);
+    let checks = [(EVER, 28, &[][..]), (NOW, 31, &["LockNotReleased"]), (NOW, 33, &[])];
+    evaluate(&[case(instance.name, &each_minute(&scrapes), &checks)]);
+}
+
+/// An election and a lock share their name in the metrics if neither has been given one.
+#[tokio::test]
+async fn leader_beside_locks_of_its_name_raises_no_alert() {
+    recorder::listen();
+    let store = TestStore::new();
+    let instance = Instance::new(&store, "healthy leader");
+    let election = instance.client.election("leader").name(instance.name);
+    let _term = store.run(election.campaign()).await.expect("no rival");
+    let scrapes = instance.serve_for(&store, 40).await;
+    evaluate(&[case(instance.name, &each_minute(&scrapes), &[(EVER, 39, &[])])]);
 }
 
 /// Returns a scrape for each minute of a counter that grows in the minutes for which `grows` holds.

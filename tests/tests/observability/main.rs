@@ -9,6 +9,8 @@ mod cancellation;
 mod documented;
 mod drift;
 mod lease;
+#[cfg(feature = "http")]
+mod log_crate;
 mod login;
 mod misuse;
 mod once;
@@ -16,6 +18,7 @@ mod outages;
 mod recorder;
 #[cfg(feature = "http")]
 mod redirect;
+mod runtime_end;
 mod scrape;
 mod updates;
 mod user_pool;
