@@ -48,17 +48,18 @@ pub fn parse_cluster_slots(
 }
 
 fn refused(error: BackendError) -> BackendError {
-    let help = "the server is not a cluster node; connect to it as a single server, by a plain `redis://` or `rediss://` URL \
-                and with no cluster setting";
+    let reason = "the server is not a cluster node";
+    let hint = "connect to it as a single server, by a plain `redis://` or `rediss://` URL and \
+                with no cluster setting";
     let text = error.to_string();
     if text.contains("cluster support disabled") {
-        return BackendError::new(BackendErrorKind::Config, help);
+        return BackendError::new(BackendErrorKind::Config, reason).with_hint(hint);
     }
     match error.kind() {
         BackendErrorKind::Permission => {
             error.with_hint("grant the user `+cluster|slots` and `+asking`")
         }
-        BackendErrorKind::Unsupported => error.with_hint(help),
+        BackendErrorKind::Unsupported => error.with_hint(reason).with_hint(hint),
         _ => error,
     }
 }

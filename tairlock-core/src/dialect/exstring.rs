@@ -215,10 +215,13 @@ fn swapped(params: &OpParams, reply: Reply) -> Decoded {
 fn written(version: i64) -> Decoded {
     match u64::try_from(version) {
         Ok(version) => Decoded::Response(Response::Written(version)),
-        Err(_) => Decoded::Error(BackendError::ambiguous(
-            BackendErrorKind::UnexpectedReply,
-            "the value's version ran over its end; remove the value and create it again",
-        )),
+        Err(_) => Decoded::Error(
+            BackendError::ambiguous(
+                BackendErrorKind::UnexpectedReply,
+                "the value's version ran over its end",
+            )
+            .with_hint("remove the value and create it again"),
+        ),
     }
 }
 

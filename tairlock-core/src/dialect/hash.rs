@@ -157,8 +157,8 @@ fn number(text: &[u8]) -> Option<u64> {
 
 /// Returns the error for a key that holds a `kind`. `here` describes the type of a versioned value.
 pub(super) fn wrong_type(kind: &str, here: &str) -> BackendError {
-    let text = format!("{HOLDS}{kind}, and no versioned value; {here}");
-    BackendError::new(BackendErrorKind::WrongType, text)
+    let text = format!("{HOLDS}{kind}, and no versioned value");
+    BackendError::new(BackendErrorKind::WrongType, text).with_hint(here)
 }
 
 /// Returns whether `error` names a kind that is no versioned value under any command set.

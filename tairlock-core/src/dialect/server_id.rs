@@ -10,9 +10,9 @@ use crate::{BackendError, BackendErrorKind};
 pub fn parse_run_id(reply: Option<&Reply>) -> Result<Option<Box<str>>, BackendError> {
     let Ok(Some(id)) = ServerId::parse(reply) else { return Ok(None) };
     if id.is_node {
-        let text =
-            "it is a node of a cluster; a quorum is of servers that know nothing of each other";
-        return Err(BackendError::new(BackendErrorKind::Config, text));
+        let text = "it is a node of a cluster";
+        let hint = "a quorum is of servers that know nothing of each other";
+        return Err(BackendError::new(BackendErrorKind::Config, text).with_hint(hint));
     }
     Ok(id.run)
 }

@@ -226,11 +226,12 @@ fn response(
         [b"kind", kind, index] => Err(foreign(&String::from_utf8_lossy(kind), part_at(index)?)),
         [b"far", _, index] => {
             let text = format!(
-                "a script cannot compare the version of the TairString {:?}, which is 2^53 or more; remove the value, and \
-                 create it with a lower `initial_version`",
+                "a script cannot compare the version of the TairString {:?}, which is 2^53 or \
+                 more",
                 part_at(index)?.key
             );
-            Err(BackendError::new(BackendErrorKind::Server, text))
+            let hint = "remove the value, and create it with a lower `initial_version`";
+            Err(BackendError::new(BackendErrorKind::Server, text).with_hint(hint))
         }
         [b"found", lock, ref values @ ..] if values.len() == 3 * transaction.parts.len() => {
             let loss = match lock {

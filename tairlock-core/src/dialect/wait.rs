@@ -139,8 +139,11 @@ pub fn parse_wait_check(response: Result<Response, BackendError>) -> Result<u32,
         Ok(_) => BackendError::new(
             BackendErrorKind::Unsupported,
             "a proxy answers WAIT by itself, without asking the replicas, so nothing can be \
-             confirmed; connect without the proxy, or leave `confirm` out and accept that a \
-             failover can lose a lock",
+             confirmed",
+        )
+        .with_hint(
+            "connect without the proxy, or leave `confirm` out and accept that a failover can \
+             lose a lock",
         ),
         Err(error) if error.is_unknown() => error.with_hint(&format!(
             "`confirm` needs a server that answers `WAIT {TOO_MANY_REPLICAS} 1` with its number \

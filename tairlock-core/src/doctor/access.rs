@@ -5,8 +5,8 @@ use super::{Diagnosis, Facts, Finding, LOCKS, NOT_EXAMINED};
 pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
     let facts = &diagnosis.facts;
     if let Some(error) = &diagnosis.write_refused {
-        let text = error.to_string();
-        let (cause, remedy) = text.rsplit_once("; ").unwrap_or((&text, "read the server's log"));
+        let cause = error.reason();
+        let remedy = error.hint().unwrap_or("read the server's log");
         findings.push(Finding::critical(
             LOCKS,
             format!("the server grants no lock: {cause}"),

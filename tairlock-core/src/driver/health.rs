@@ -90,8 +90,9 @@ async fn probe(client: &ClientCore, key: Key, deadline: Timestamp) -> Result<(),
             return Err(Error::NotReplicated { key: cause.attach(&key), acked, required });
         }
         Ok(_) => {
-            let text = "the server did not grant a free lock; run `doctor`";
-            let error = BackendError::new(BackendErrorKind::UnexpectedReply, text);
+            let text = "the server did not grant a free lock";
+            let error = BackendError::new(BackendErrorKind::UnexpectedReply, text)
+                .with_hint("run `doctor`");
             return Err(failed(Operation::Acquire, error));
         }
         Err(error) => return Err(failed(Operation::Acquire, error)),

@@ -65,12 +65,16 @@ fn error_text_names_the_values_and_the_remedy() {
 #[test]
 fn only_an_absent_server_gets_the_connect_remedy() {
     use Operation::{Connect, Read};
+    let hinted = BackendError::new(Unreachable, "full").with_hint("wait");
     for (error, text) in [
         (
             failed(Connect, Unreachable, "refused"),
             "cannot connect: refused; check that the server is up and that its address is right",
         ),
-        (failed(Connect, Unreachable, "full; wait"), "cannot connect: full; wait"),
+        (
+            Error::Backend { key: None, operation: Connect, error: hinted },
+            "cannot connect: full; wait",
+        ),
         (failed(Connect, Auth, "rejected"), "cannot connect: rejected"),
         (failed(Read, Unreachable, "refused"), "cannot read value `k`: refused"),
     ] {
@@ -112,4 +116,11 @@ fn missing_or_unreadable_authorities_get_their_remedies() {
         let text = failed(Operation::Connect, Unreachable, cause).to_string();
         assert!(text.contains(remedy), "{text}");
     }
+}
+
+#[test]
+fn semicolon_in_a_cause_is_no_remedy() {
+    let cause = "a:1: certificate not valid for name \"a\"; certificate is only valid for b";
+    let text = failed(Operation::Connect, Unreachable, cause).to_string();
+    assert!(text.ends_with("; connect by a name that the server's certificate has"), "{text}");
 }

@@ -83,21 +83,19 @@ pub fn next(last: Option<&[u8]>, clock: u64) -> Option<u64> {
 /// Returns the error for a lock `key` whose fence key holds another value.
 pub(crate) fn invalid_record(key: &Key) -> BackendError {
     let at = fence_key(key);
-    let text = format!(
-        "the last fence of this lock is kept under {at:?}, where something else stands; \
-         delete that, or use a prefix of your own"
-    );
-    BackendError::new(BackendErrorKind::Config, text)
+    let text =
+        format!("the last fence of this lock is kept under {at:?}, where something else stands");
+    let hint = "delete that, or use a prefix of your own";
+    BackendError::new(BackendErrorKind::Config, text).with_hint(hint)
 }
 
 /// Returns the error for a lock `key` whose last fence is the largest one.
 pub(crate) fn exhausted(key: &Key) -> BackendError {
     let at = fence_key(key);
-    let text = format!(
-        "the last fence of this lock, kept under {at:?}, is the highest that there is; \
-         another program has put it there: delete it"
-    );
-    BackendError::new(BackendErrorKind::Config, text)
+    let text =
+        format!("the last fence of this lock, kept under {at:?}, is the highest that there is");
+    let hint = "another program has put it there: delete it";
+    BackendError::new(BackendErrorKind::Config, text).with_hint(hint)
 }
 
 #[cfg(test)]

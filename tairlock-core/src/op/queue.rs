@@ -150,10 +150,10 @@ pub struct QueueMessage {
 /// Returns the error for a lock whose queue is stored at `at`, where another program has a value.
 pub(crate) fn invalid_queue(at: &Key) -> BackendError {
     let text = format!(
-        "the waiters of this lock are stored at {at:?}, which holds a value of another program; delete it, or use a \
-         prefix of your own"
+        "the waiters of this lock are stored at {at:?}, which holds a value of another program"
     );
-    BackendError::new(BackendErrorKind::Config, text)
+    let hint = "delete it, or use a prefix of your own";
+    BackendError::new(BackendErrorKind::Config, text).with_hint(hint)
 }
 
 #[cfg(test)]

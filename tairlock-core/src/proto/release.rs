@@ -110,7 +110,7 @@ impl StateMachine for Release {
                 // The token is gone in either case, so the caller gets an unknown outcome, and no lasting error.
                 let kind =
                     if first.is_unknown() { BackendErrorKind::NotReady } else { first.kind() };
-                State::Finished(Some(Err(BackendError::ambiguous(kind, first.to_string()))))
+                State::Finished(Some(Err(BackendError::ambiguous(kind, "").followed_by(&first))))
             }
             (Err(error), Some(first)) if first.is_ambiguous() => {
                 State::Finished(Some(Err(error.into_ambiguous())))

@@ -231,10 +231,12 @@ impl SentinelViews {
         let leaders = self.leaders();
         let ([one, other, ..], None) = (&leaders[..], &self.primary) else { return None };
         let text = format!(
-            "the sentinels disagree about the primary {:?}: as many name {} as {}, with the same epoch; correct the sentinel that is wrong",
+            "the sentinels disagree about the primary {:?}: as many name {} as {}, with the same \
+             epoch",
             self.name, one.address, other.address
         );
-        Some(BackendError::new(BackendErrorKind::Unreachable, text))
+        let hint = "correct the sentinel that is wrong";
+        Some(BackendError::new(BackendErrorKind::Unreachable, text).with_hint(hint))
     }
 
     /// Returns the view that outranks all others; `None` in a tie.

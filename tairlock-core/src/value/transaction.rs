@@ -61,11 +61,10 @@ impl Transaction {
     pub(crate) fn cross_slot_error(&self) -> Option<BackendError> {
         let first = self.keys().next()?;
         let other = self.keys().find(|key| slot(key.as_bytes()) != slot(first.as_bytes()))?;
-        let text = format!(
-            "{first:?} and {other:?} are in different slots of the cluster; give all keys of an update one hash tag, that of \
-             its guard too, as in `{{bank}}:account:1`"
-        );
-        Some(BackendError::new(BackendErrorKind::Config, text))
+        let text = format!("{first:?} and {other:?} are in different slots of the cluster");
+        let hint = "give all keys of an update one hash tag, that of its guard too, as in \
+                    `{bank}:account:1`";
+        Some(BackendError::new(BackendErrorKind::Config, text).with_hint(hint))
     }
 }
 

@@ -50,9 +50,9 @@ impl R2d2Slots {
     fn pool(&self) -> Result<&Pool<SlotManager>, BackendError> {
         self.pool.get_or_try_init(|| {
             let no_thread = || {
-                let text = "cannot create the pool of connections: the operating system provides no thread; \
-                            raise its limit";
-                BackendError::new(BackendErrorKind::Config, text)
+                let text = "cannot create the pool of connections: the operating system provides \
+                            no thread";
+                BackendError::new(BackendErrorKind::Config, text).with_hint("raise its limit")
             };
             // The thread pool panics without a thread, which would end a program that aborts on panics.
             thread::Builder::new().spawn(|| ()).map_err(|_| no_thread())?;

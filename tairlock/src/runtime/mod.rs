@@ -124,9 +124,11 @@ impl Runtime {
 
     /// As [`Runtime::current`], with an error that names the remedy.
     pub(crate) fn try_current() -> Result<Self, BackendError> {
-        let help = "no async runtime is running here; call from inside a tokio runtime, or enable tairlock's \
-                    feature `smol` or `async-std`";
-        Self::current().ok_or_else(|| BackendError::new(BackendErrorKind::Config, help))
+        let text = "no async runtime is running here";
+        let hint = "call from inside a tokio runtime, or enable tairlock's feature `smol` or \
+                    `async-std`";
+        Self::current()
+            .ok_or_else(|| BackendError::new(BackendErrorKind::Config, text).with_hint(hint))
     }
 
     pub(crate) fn executor(self) -> Executor {

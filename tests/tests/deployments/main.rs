@@ -31,6 +31,8 @@ mod resharding;
 mod round_trips;
 mod sentinel;
 mod server_identity;
+#[cfg(feature = "tls")]
+mod start_remedies;
 mod startup;
 mod switching_proxy;
 mod tair_page;

@@ -151,9 +151,11 @@ fn announced_nodes_are_checked_for_the_tls_name() {
         })
     };
     inspect("localhost").expect("a reply");
-    for (name, remedy) in
-        [("other.invalid", "not valid for name"), ("localhost:1", "without a scheme, a port")]
-    {
+    for (name, remedy) in [
+        ("other.invalid", "not valid for name"),
+        ("other.invalid", "connect by a name"),
+        ("localhost:1", "without a scheme, a port"),
+    ] {
         let text = inspect(name).expect_err("another name").to_string();
         assert!(text.contains(remedy), "{text}");
     }

@@ -266,8 +266,9 @@ impl OnceCall<'_> {
         let holder = inspect::holder(self.client, key.clone()).await.ok().flatten();
         let Some(foreign) = holder.filter(|it| it.foreign().is_some()) else { return Ok(()) };
         if foreign.remaining().is_none() {
-            let text = "the key holds another program's string, which never expires; give the work a key of its own";
-            let error = BackendError::new(BackendErrorKind::WrongType, text);
+            let text = "the key holds another program's string, which never expires";
+            let error = BackendError::new(BackendErrorKind::WrongType, text)
+                .with_hint("give the work a key of its own");
             return Err(Error::Backend {
                 key: Some(key.clone()),
                 operation: Operation::Acquire,

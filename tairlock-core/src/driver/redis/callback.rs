@@ -17,8 +17,6 @@ use crate::{
     telemetry::log_callback_failed,
 };
 
-const LATE: &str = "did not return in time; raise `connect_timeout`";
-
 /// The error of a callback.
 pub type CallbackError = Box<dyn Error + Send + Sync>;
 
@@ -68,7 +66,9 @@ impl<T: Clone + Send + Sync + 'static> Callback<T> {
                 *self.last() = Last { value: Some(value.clone()), error: None };
                 Ok(value)
             }
-            Err(cause) => self.fail(address, BackendErrorKind::Auth, &format!("failed: {cause}")),
+            Err(cause) => {
+                self.fail(address, self.error(BackendErrorKind::Auth, &format!("failed: {cause}")))
+            }
         }
     }
 
@@ -94,19 +94,26 @@ impl<T: Clone + Send + Sync + 'static> Callback<T> {
         limit: Duration,
         patience: Duration,
     ) -> Result<T, BackendError> {
-        let (limit, text) = match self.last_value() {
-            Some(_) if patience < limit / 2 => (patience, "did not return in time"),
-            Some(_) => (limit / 2, LATE),
-            None => (limit - limit / 8, LATE),
+        let more_time = Some("raise `connect_timeout`");
+        let (limit, hint) = match self.last_value() {
+            Some(_) if patience < limit / 2 => (patience, None),
+            Some(_) => (limit / 2, more_time),
+            None => (limit - limit / 8, more_time),
         };
         match timeout(io, limit, finished(&self.start(address))).await {
             Some(called) => called.or_else(|error| self.last_value().ok_or(error)),
-            None => self.fail(address, BackendErrorKind::Unreachable, text),
+            None => {
+                let late = self.error(BackendErrorKind::Unreachable, "did not return in time");
+                self.fail(address, hint.into_iter().fold(late, BackendError::with_hint))
+            }
         }
     }
 
-    fn fail(&self, address: &str, kind: BackendErrorKind, what: &str) -> Result<T, BackendError> {
-        let error = BackendError::new(kind, format!("the callback `{}` {what}", self.name));
+    fn error(&self, kind: BackendErrorKind, what: &str) -> BackendError {
+        BackendError::new(kind, format!("the callback `{}` {what}", self.name))
+    }
+
+    fn fail(&self, address: &str, error: BackendError) -> Result<T, BackendError> {
         let is_first = self.last().error.replace(error.clone()).is_none();
         let last = self.last_value();
         if is_first && last.is_some() {

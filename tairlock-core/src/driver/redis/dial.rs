@@ -62,8 +62,10 @@ pub(super) async fn select_database(
         return Ok(());
     }
     let Ok(db) = u64::try_from(db) else {
-        let text = format!("there is no database {db}; name one from 0 up");
-        return Err(BackendError::new(BackendErrorKind::Config, text));
+        let text = format!("there is no database {db}");
+        return Err(
+            BackendError::new(BackendErrorKind::Config, text).with_hint("name one from 0 up")
+        );
     };
     let replies = wire.send(vec![dialect::select(db)], timeout).await;
     let selected = replies.and_then(|mut replies| match replies.pop() {

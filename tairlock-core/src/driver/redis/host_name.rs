@@ -136,11 +136,11 @@ impl HostName {
         is_unresolved.then(|| {
             let (address, timeout) = (&self.address, crate::time::rounded(timeout));
             let text = format!(
-                "{address}: the look-up of the name {} takes longer than {timeout:?}; check the name servers, or raise \
-                 `connect_timeout` (`--timeout`)",
+                "{address}: the look-up of the name {} takes longer than {timeout:?}",
                 address.host
             );
-            BackendError::new(BackendErrorKind::Unreachable, text)
+            let hint = "check the name servers, or raise `connect_timeout` (`--timeout`)";
+            BackendError::new(BackendErrorKind::Unreachable, text).with_hint(hint)
         })
     }
 

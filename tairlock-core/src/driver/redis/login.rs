@@ -308,8 +308,8 @@ impl Login {
             _ if issued.asked_at >= first => Err(error),
             None => Ok(()),
             Some(late) if late.is_transient() => {
-                let text = format!("the server rejected the last password, and {late}");
-                Err(BackendError::new(late.kind(), text))
+                let text = "the server rejected the last password, and ";
+                Err(BackendError::new(late.kind(), text).followed_by(&late))
             }
             Some(_) => Err(error),
         }
@@ -347,11 +347,15 @@ impl Login {
         else {
             return error;
         };
-        let source = match callback.last_error() {
-            Some(failure) => format!("that were last returned; since then {failure}"),
-            None => "from the password file or the callback; check that they are current, and have no stray space".to_owned(),
-        };
-        BackendError::outdated_credentials(format!("{} {source}", error.without_hint()))
+        let outdated =
+            |source| BackendError::outdated_credentials(format!("{} {source}", error.reason()));
+        match callback.last_error() {
+            Some(failure) => {
+                outdated("that were last returned").with_hint(&format!("since then {failure}"))
+            }
+            None => outdated("from the password file or the callback")
+                .with_hint("check that they are current, and have no stray space"),
+        }
     }
 }
 

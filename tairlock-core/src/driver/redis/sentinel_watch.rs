@@ -94,8 +94,9 @@ impl SentinelWatch {
             let link = SentinelLink::new(shared.hosts[index].clone(), login, timeout);
             let thread = std::thread::Builder::new().name("tairlock-sentinel".into());
             if thread.spawn(move || of_thread.watch(index, &link)).is_err() {
-                let text = "cannot ask a sentinel: the operating system provides no thread; raise its limit";
-                let error = BackendError::new(BackendErrorKind::Config, text);
+                let text = "cannot ask a sentinel: the operating system provides no thread";
+                let error =
+                    BackendError::new(BackendErrorKind::Config, text).with_hint("raise its limit");
                 shared.report(index, Err(error), io.now());
             }
         }

@@ -84,10 +84,9 @@ impl Redirects {
             }
             (Err(error), Some(obstacle)) => {
                 let text = format!(
-                    "the server is a node of a cluster, and another node serves the key ({error}); {}",
-                    obstacle.remedy()
+                    "the server is a node of a cluster, and another node serves the key ({error})"
                 );
-                Err(BackendError::new(BackendErrorKind::Config, text))
+                Err(BackendError::new(BackendErrorKind::Config, text).with_hint(obstacle.remedy()))
             }
             (Err(error), None) => {
                 // In this order: the listener reconnects as soon as it is outdated.

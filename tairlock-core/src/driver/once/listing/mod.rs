@@ -204,9 +204,11 @@ impl RecordScan {
         client.check(&LockOptions::new(state.key(&self.pattern)?))?;
         client.io.check_executor().map_err(failed)?;
         if client.is_quorum() {
-            let text =
-                "a quorum stores no records; list them by a client of the server that has them";
-            return Err(failed(BackendError::new(BackendErrorKind::Unsupported, text)));
+            let text = "a quorum stores no records";
+            let hint = "list them by a client of the server that has them";
+            return Err(failed(
+                BackendError::new(BackendErrorKind::Unsupported, text).with_hint(hint),
+            ));
         }
         let pattern = [&literal(state.prefix())[..], &self.pattern, self.wanted.suffix()].concat();
         if let Some(store) = client.backend.embedded() {

@@ -36,7 +36,7 @@ fn only_an_error_reply_shows_that_nothing_ran() {
     for (error, kind, is_ambiguous, text) in [
         (io_error(io::ErrorKind::TimedOut), Timeout, true, "two lines"),
         (io_error(io::ErrorKind::BrokenPipe), Unreachable, true, "two lines"),
-        (of_kind(ErrorKind::Parse), UnexpectedReply, true, NOT_REDIS),
+        (of_kind(ErrorKind::Parse), UnexpectedReply, true, &not_redis(Unreachable).to_string()),
         (rejected("LOADING the data"), NotReady, false, "LOADING the data"),
     ] {
         let error = command_error(&error);
@@ -51,7 +51,7 @@ fn connect_error_names_the_address_and_the_cause() {
         (io_error(io::ErrorKind::TimedOut), Unreachable, "two lines"),
         (of_kind(ErrorKind::AuthenticationFailed), Auth, "the server rejected the user name"),
         (of_kind(ErrorKind::InvalidClientConfig), Config, "a description"),
-        (of_kind(ErrorKind::Parse), Unreachable, NOT_REDIS),
+        (of_kind(ErrorKind::Parse), Unreachable, &not_redis(Unreachable).to_string()),
         (rejected("LOADING the data"), NotReady, "LOADING the data"),
     ] {
         let error = connect_error(&error, "a:1");
