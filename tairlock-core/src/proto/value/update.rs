@@ -24,7 +24,7 @@ use self::{
     commit::Commit,
     freshness::Arrival,
     group::{Attempts, Caller, GroupOutcome, Terms},
-    queue::{Appointment, UpdateQueue, WorkingBytes},
+    queue::{Appointment, MAX_DELAY, UpdateQueue, WorkingBytes},
     requests::is_final,
 };
 pub use self::{
@@ -345,6 +345,16 @@ impl Progress {
         }
     }
 
+    /// Returns the end of the wait for a turn. A loser awaits the last reply to the read after its
+    /// pause, because only that tells an outage from contention.
+    fn gives_up_at(&self, queue: &UpdateQueue) -> Timestamp {
+        if self.summary.conflicts > 0 && queue.is_reading_after_pause() {
+            self.deadline + self.options.timeout + MAX_DELAY
+        } else {
+            self.deadline
+        }
+    }
+
     /// Lets the caller compute if it is its turn, or ends a wait for that.
     fn start(
         &mut self,
@@ -366,7 +376,8 @@ impl Progress {
                 None => self.exhausted(now),
             });
         }
-        if now >= self.deadline && !self.is_alone {
+        let gives_up_at = self.gives_up_at(queue);
+        if now >= gives_up_at && !self.is_alone {
             if self.summary.conflicts > 0 {
                 return Advance::End(self.exhausted(now));
             }
@@ -391,7 +402,7 @@ impl Progress {
                 Advance::Compute(bytes)
             }
             Err(wakeup_at) if self.is_alone => Advance::Wait(wakeup_at),
-            Err(wakeup_at) => Advance::Wait(wakeup_at.min(self.deadline)),
+            Err(wakeup_at) => Advance::Wait(wakeup_at.min(gives_up_at)),
         }
     }
 }

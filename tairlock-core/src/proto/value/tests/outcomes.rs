@@ -189,6 +189,55 @@ fn update_with_a_short_timeout_spends_its_last_round_trip_on_a_write() {
     assert!(client.is_committed(&mut update));
 }
 
+/// A read used up the slice, so the last attempts did not wait for a foreign writer to stop.
+#[test]
+fn update_reads_no_more_after_24_attempts() {
+    let (reads, _) = lose(&mut Client::new(&mut server()), 32, at(0));
+    assert_eq!(reads.iter().rposition(|has_read| *has_read), Some(22));
+}
+
+/// Returns an update whose deadline has come while the read after its pause awaits its reply.
+fn late_in_its_read(server: &mut Server) -> (Client, Update, RequestId) {
+    let mut client = Client::new(server);
+    let mut update = client.update(&request().max_attempts(3).unwrap());
+    for version in 1..=2 {
+        client.append(&mut update, "x", at(0));
+        server.store.put_stored(request().key, stored("+", version));
+        client.commit(server, at(0));
+    }
+    assert!(client.poll(&mut update, at(4_900)).is_err());
+    let step = client.commit.as_mut().unwrap().poll(at(4_900));
+    let Step::Send { id, .. } = step else { panic!("{step:?}") };
+    let until = client.poll(&mut update, at(5_000)).expect_err("it awaits the read");
+    assert!(until > at(5_000), "a hot loop");
+    (client, update, id)
+}
+
+/// An outage was reported as contention, with the advice to raise `max_attempts`.
+#[test]
+fn read_after_a_pause_decides_the_error_of_a_late_update() {
+    let end_after = |delivery| {
+        let mut server = server();
+        let (mut client, mut update, id) = late_in_its_read(&mut server);
+        server.deliveries = vec![delivery; 9];
+        let reply = server.answer(&Op::Value(request().read()), at(5_900));
+        client.commit.as_mut().unwrap().handle(Event::Reply(id, reply), at(5_900));
+        client.commit(&mut server, at(5_900));
+        client.poll(&mut update, at(5_900))
+    };
+    let step = end_after(Delivery::RequestLost);
+    assert!(matches!(step, Ok(UpdateStep::Failed(Operation::Read, _))), "{step:?}");
+    let step = end_after(Delivery::Answered);
+    assert!(matches!(step, Ok(UpdateStep::Exhausted { attempts: 2, .. })), "{step:?}");
+}
+
+#[test]
+fn late_update_awaits_only_one_reply_to_its_read() {
+    let (mut client, mut update, _) = late_in_its_read(&mut server());
+    let step = client.poll(&mut update, at(6_500));
+    assert!(matches!(step, Ok(UpdateStep::Exhausted { .. })), "{step:?}");
+}
+
 #[test]
 fn exhausted_update_leaves_no_claim_to_the_next() {
     let mut client = Client::new(&mut server());

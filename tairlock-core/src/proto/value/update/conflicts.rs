@@ -97,8 +97,10 @@ impl Conflicts {
 
     /// A pause makes the copy stale, and an update with few attempts can spend none on that. But an
     /// update with little time could reach its deadline during a read, and its stale write may win.
+    /// A long loser needs its whole slice for writes, to notice a winner that ignores claims.
     fn is_read_worthwhile(&self, attempts: Attempts) -> bool {
         attempts.max < DEFAULT_ATTEMPTS
+            && attempts.used < ATTEMPTS_BEFORE_PAUSE
             && self.attempt_time.total * attempts.max < attempts.timeout / 2
     }
 
