@@ -1,7 +1,7 @@
 //! A shutdown refuses a call that waits for its lock, in each order of attributes that compiles.
 #![expect(deprecated, reason = "a lock below an update draws a warning, but programs have it")]
 
-use std::thread;
+use std::{cell::Cell, thread};
 
 use tairlock::{Error, OnceStatus};
 
@@ -137,4 +137,27 @@ fn assert_blocking_waiter_is_refused(job: fn(&tairlock_sync::Client) -> Result<(
     });
     let status = store.machine("next").once::<()>("run").status().unwrap();
     assert!(matches!(status, OnceStatus::Missing), "{status:?}");
+}
+
+/// The run still counts as waiting then, which hid the lock of the fallback's own body.
+#[test]
+fn body_that_a_fallback_has_begun_gets_its_nested_lock() {
+    use tairlock_sync::{Client, distributed_lock, run_once};
+    type Shutdown = Option<thread::JoinHandle<bool>>;
+
+    #[distributed_lock(key = "fallback", using = client)]
+    fn fallback(client: &Client, shutdown: &Cell<Shutdown>) -> Result<(), Error> {
+        shutdown.set(Some(crate::blocking::begin_shutdown(client)));
+        client.lock("nested").acquire().map(drop)
+    }
+    #[run_once(key = "run", using = client)]
+    #[distributed_lock(key = "job", using = client, wait = 0, or_else = |_| fallback(client, end))]
+    fn job(client: &Client, end: &Cell<Shutdown>) -> Result<(), Error> {
+        panic!("the lock is busy")
+    }
+    let store = tairlock_sync::testing::TestStore::new();
+    let _holder = store.hold("job");
+    let shutdown = Cell::default();
+    job(&store.client(), &shutdown).unwrap();
+    assert!(shutdown.take().unwrap().join().unwrap());
 }
