@@ -4,7 +4,7 @@
 //! and whatever expands last is outermost. So the upper attribute expands all of them, the lowest first. It leaves the
 //! others behind with a mark, because rustc would report the import of an attribute that disappears as unused.
 
-use proc_macro2::{Punct, Spacing, Span, TokenStream, TokenTree};
+use proc_macro2::{Delimiter, Punct, Spacing, Span, TokenStream, TokenTree};
 use quote::ToTokens;
 use syn::{Attribute, Error, spanned::Spanned};
 
@@ -36,9 +36,20 @@ pub(crate) struct OwnAttribute {
 
 impl OwnAttribute {
     fn has_option(&self, name: &str) -> bool {
-        let trees = Vec::from_iter(self.args.clone());
+        let trees = without_invisible_groups(self.args.clone());
         trees.windows(2).any(|pair| pair[0].to_string() == name && is_punct(&pair[1], '='))
     }
+}
+
+/// Opens the groups in which `macro_rules!` passes a fragment on, such as an `$option:meta`.
+fn without_invisible_groups(tokens: TokenStream) -> Vec<TokenTree> {
+    let open = |tree| match tree {
+        TokenTree::Group(group) if group.delimiter() == Delimiter::None => {
+            without_invisible_groups(group.stream())
+        }
+        tree => vec![tree],
+    };
+    tokens.into_iter().flat_map(open).collect()
 }
 
 /// Attributes of the same name that are expanded together.

@@ -88,6 +88,21 @@ fn function_that_returns_its_block_as_a_value_stays_blocking() {
 }
 
 #[test]
+fn option_from_a_macro_keeps_the_function_blocking() {
+    macro_rules! define {
+        ($option:meta) => {
+            #[distributed_lock(key = "forwarded", using = blocking_client(), $option)]
+            fn make() -> Pin<Box<dyn Send>> {
+                assert!(is_locked_blocking("forwarded"));
+                Box::pin(async {})
+            }
+        };
+    }
+    define!(or_else = |_| panic!());
+    let _value = make();
+}
+
+#[test]
 fn function_that_stores_its_last_block_stays_blocking() {
     type Nothing = ();
     #[distributed_lock(key = "stored", using = blocking_client(), on_busy = skip)]
