@@ -28,7 +28,7 @@ const ATTEMPTS_PER_CLAIM: u32 = ATTEMPTS_BEFORE_PAUSE + 2;
 const NONSTOP_UPDATES: u32 = 4;
 /// The slice of a frequent writer. Timers are too coarse for a shorter one.
 const SLICE: Duration = Duration::from_millis(4);
-/// The wait for a slice from which slices are as short as they can be, so that more clients get one.
+/// The wait for a slice from which slices are as short as possible, so that more clients get one.
 const LONG_WAIT: Duration = Duration::from_millis(500);
 /// The longest slice. It leaves room for those of other clients.
 const MAX_SLICE: Duration = Duration::from_millis(900);
