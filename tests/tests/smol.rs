@@ -1,5 +1,5 @@
 //! The client on smol in unusual setups: its global executor blocked, another executor, an
-//! executor that goes away. `.ci/run` runs this with smol alone too: with tokio compiled in, the lease
+//! executor that goes away. The full run has this with smol alone too: with tokio compiled in, the lease
 //! worker runs on tokio.
 
 use std::{
