@@ -179,3 +179,19 @@ fn dependencies_build_with_the_declared_rust_version() {
     assert!(newer.is_empty(), "these need more than Rust 1.{declared}: {newer:?}");
     assert_eq!(seen.values().max(), Some(&declared), "the minimum can be lower");
 }
+
+/// A client without such a link still compiles, and in the workspace the other client hides the gap.
+#[test]
+fn features_of_each_client_reach_the_core() {
+    for client in ["tairlock", "tairlock-sync"] {
+        for feature in ["serde", "metrics", "metrics-025", "rustls"] {
+            let Some(line) = cargo(&format!(
+                "tree --package {client} --no-default-features --features {feature} \
+                 --edges normal --invert tairlock-core --depth 0 --format {{f}}"
+            )) else {
+                return;
+            };
+            assert!(line.trim().split(',').any(|it| it == feature), "{client}/{feature}: {line}");
+        }
+    }
+}
