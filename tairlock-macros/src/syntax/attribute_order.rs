@@ -37,7 +37,10 @@ pub(crate) struct OwnAttribute {
 impl OwnAttribute {
     fn has_option(&self, name: &str) -> bool {
         let trees = without_invisible_groups(self.args.clone());
-        trees.windows(2).any(|pair| pair[0].to_string() == name && is_punct(&pair[1], '='))
+        trees.split(|tree| is_punct(tree, ',')).any(|option| match option {
+            [first, second, ..] => first.to_string() == name && is_punct(second, '='),
+            _ => false,
+        })
     }
 }
 

@@ -103,6 +103,17 @@ fn option_from_a_macro_keeps_the_function_blocking() {
 }
 
 #[test]
+fn argument_with_the_name_of_an_option_keeps_the_function_blocking() {
+    type Boxed = Pin<Box<dyn Send>>;
+    #[distributed_lock(key = "named", using = blocking_client(), or_else = |_| panic!(), when = on_cancel == 1)]
+    fn make(on_cancel: u8) -> Boxed {
+        assert!(is_locked_blocking("named"));
+        Box::pin(async {})
+    }
+    let _value = make(1);
+}
+
+#[test]
 fn function_that_stores_its_last_block_stays_blocking() {
     type Nothing = ();
     #[distributed_lock(key = "stored", using = blocking_client(), on_busy = skip)]

@@ -169,11 +169,18 @@ async fn variable_with_the_name_of_the_clone_keeps_its_meaning() {
         }
 
         #[distributed_lock(key = "k", using = self.0, on_cancel = finish_on_clone)]
+        async fn raw(&self, r#self_clone: u8) -> Result<[u8; 2], Error> {
+            let r#self_clone = Self(self.0.clone(), r#self_clone);
+            Ok([self.1, r#self_clone.1])
+        }
+
+        #[distributed_lock(key = "k", using = self.0, on_cancel = finish_on_clone)]
         fn formatted(&self, self_clone: u8) -> BoxFuture<'_, Result<String, Error>> {
             Box::pin(async move { Ok(format!("{} {self_clone}", self.1)) })
         }
     }
     let shop = Shop(tairlock::Client::in_memory(), 1);
     assert_eq!(shop.local().await.unwrap(), [1, 2]);
+    assert_eq!(shop.raw(2).await.unwrap(), [1, 2]);
     assert_eq!(shop.formatted(2).await.unwrap(), "1 2");
 }
