@@ -9,6 +9,7 @@ use crate::{
     scope::{
         cancellation::CancelWarning,
         effects::{advance, report_fallback, with_unknown_outcome},
+        reentrancy::HeldScope,
     },
     telemetry,
 };
@@ -119,6 +120,13 @@ impl<T, O: FnOnce(Error) -> T> FailurePolicy<T, O> {
     #[must_use]
     pub fn ending_once(self) -> Self {
         Self { ends_run: true, ..self.under_once() }
+    }
+
+    /// Takes the scope in which the body is about to run.
+    pub fn on_enter(&self, scope: &HeldScope) {
+        if self.is_under_once {
+            scope.mark_under_once();
+        }
     }
 
     /// Takes the end of the body. Returns whether `#[run_once]` may keep its result, even if the call is dropped during the release.

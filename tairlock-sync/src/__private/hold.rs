@@ -21,6 +21,7 @@ where
         Err(error) => return policy.not_acquired(error),
     };
     let scope = held.enter();
+    policy.on_enter(&scope);
     if let Err(error) = scope.keep_keys() {
         drop(scope);
         return policy.not_acquired(error);

@@ -153,6 +153,7 @@ where
                     watch.disarm();
                     // The scope comes before the check, or `close` could release the key between the check and the poll.
                     let scope = locks.enter();
+                    policy.on_enter(&scope);
                     // The loss is checked first: a body must not go on under a lock that another client may hold.
                     if policy.cancels_body()
                         && let Poll::Ready(error) = locks.as_mut().poll_lost(cx)

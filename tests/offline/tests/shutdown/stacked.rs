@@ -139,20 +139,23 @@ fn assert_blocking_waiter_is_refused(job: fn(&tairlock_sync::Client) -> Result<(
     assert!(matches!(status, OnceStatus::Missing), "{status:?}");
 }
 
+type Shutdown = Cell<Option<thread::JoinHandle<bool>>>;
+
+/// Begins a shutdown inside of its body, and then takes a nested lock.
+#[tairlock_sync::distributed_lock(key = "helper", using = client)]
+fn helper(client: &tairlock_sync::Client, shutdown: &Shutdown) -> Result<(), Error> {
+    shutdown.set(Some(crate::blocking::begin_shutdown(client)));
+    client.lock("nested").acquire().map(drop)
+}
+
 /// The run still counts as waiting then, which hid the lock of the fallback's own body.
 #[test]
 fn body_that_a_fallback_has_begun_gets_its_nested_lock() {
     use tairlock_sync::{Client, distributed_lock, run_once};
-    type Shutdown = Option<thread::JoinHandle<bool>>;
 
-    #[distributed_lock(key = "fallback", using = client)]
-    fn fallback(client: &Client, shutdown: &Cell<Shutdown>) -> Result<(), Error> {
-        shutdown.set(Some(crate::blocking::begin_shutdown(client)));
-        client.lock("nested").acquire().map(drop)
-    }
     #[run_once(key = "run", using = client)]
-    #[distributed_lock(key = "job", using = client, wait = 0, or_else = |_| fallback(client, end))]
-    fn job(client: &Client, end: &Cell<Shutdown>) -> Result<(), Error> {
+    #[distributed_lock(key = "job", using = client, wait = 0, or_else = |_| helper(client, end))]
+    fn job(client: &Client, end: &Shutdown) -> Result<(), Error> {
         panic!("the lock is busy")
     }
     let store = tairlock_sync::testing::TestStore::new();
@@ -160,4 +163,50 @@ fn body_that_a_fallback_has_begun_gets_its_nested_lock() {
     let shutdown = Cell::default();
     job(&store.client(), &shutdown).unwrap();
     assert!(shutdown.take().unwrap().join().unwrap());
+}
+
+/// A refusal after the write would leave the outcomes of both runs unknown.
+#[tokio::test(start_paused = true)]
+async fn async_body_that_an_option_has_begun_gets_its_nested_lock() {
+    use tairlock::{Client, distributed_lock, optimistic_retry, run_once};
+
+    #[run_once(key = "open", using = client)]
+    async fn open(client: &Client) -> Result<u8, Error> {
+        client.versioned::<u8>("debit").overwrite(&1).await?;
+        tokio::time::sleep(secs(2)).await;
+        client.lock("nested").acquire().await.map(|_| 1)
+    }
+    #[run_once(key = "run", using = client)]
+    #[distributed_lock(key = "job", using = client)]
+    #[optimistic_retry(key = "count", using = client, default = open(client).await?)]
+    async fn job(#[value] count: &mut u8, client: &Client) -> Result<(), Error> {
+        *count += 1;
+        Ok(())
+    }
+    assert_begun_body_finishes(|client| async move { job(&client).await }).await;
+}
+
+#[test]
+fn blocking_body_that_an_option_has_begun_gets_its_nested_lock() {
+    #[tairlock_sync::run_once(key = "run", using = client)]
+    #[tairlock_sync::distributed_lock(key = "free", using = client)]
+    #[tairlock_sync::distributed_lock(key = "job", using = client, when = helper(client, end).is_err())]
+    fn job(client: &tairlock_sync::Client, end: &Shutdown) -> Result<(), Error> {
+        Ok(())
+    }
+    let store = tairlock_sync::testing::TestStore::new();
+    let shutdown = Cell::default();
+    job(&store.client(), &shutdown).unwrap();
+    assert!(shutdown.take().unwrap().join().unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn begun_body_below_a_run_of_another_client_gets_its_nested_lock() {
+    #[tairlock::run_once(key = "run", using = tairlock::Client::in_memory())]
+    #[tairlock::distributed_lock(key = "job", using = client)]
+    async fn job(client: tairlock::Client) -> Result<(), Error> {
+        tokio::time::sleep(secs(2)).await;
+        client.lock("nested").acquire().await.map(drop)
+    }
+    assert_begun_body_finishes(job).await;
 }
