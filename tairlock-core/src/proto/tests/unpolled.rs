@@ -102,3 +102,69 @@ fn caller_behind_an_unpolled_one_asks_after_its_timeout() {
     }
     assert_eq!(now, at(0) + LIMIT + callers::GRACE);
 }
+
+/// Returns a caller that gets the `reply` to its first attempt at `now`, after the withdrawal of its token.
+fn withdrawn(
+    options: &LockOptions,
+    reply: Result<Response, BackendError>,
+    now: Timestamp,
+) -> Acquire {
+    let keys = Arc::default();
+    let mut machine = caller(&keys, options, "me", at(0));
+    let Step::Send { id, .. } = machine.poll(at(0)) else { panic!("an attempt") };
+    assert!(work(&keys, &mut Store::new(), at(0), now).is_some());
+    machine.handle(Event::Reply(id, reply), now);
+    machine
+}
+
+/// Lets every request time out, and returns the time at which the caller fails.
+fn end_in_silence(mut machine: Acquire, mut now: Timestamp) -> Timestamp {
+    loop {
+        match machine.poll(now) {
+            Step::Send { id, timeout, .. } => {
+                now = now + timeout;
+                machine.handle(Event::Reply(id, Err(lost_reply())), now);
+            }
+            Step::Wait(until) => now = until,
+            Step::Done(AcquireOutcome::Failed(_)) => {
+                assert!(machine.orphaned_tokens().contains(&token("me")));
+                return now;
+            }
+            Step::Done(other) => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn caller_that_comes_back_to_a_silent_server_fails_after_one_timeout() {
+    for (ttl, wait) in [(HOUR, 0), (HOUR, 3_000), (2_400, 0)] {
+        let machine = withdrawn(&request(ttl, wait), Ok(Response::Granted), at(5_000));
+        assert_eq!(end_in_silence(machine, at(5_000)), at(5_000) + LIMIT, "{ttl} {wait}");
+    }
+}
+
+/// The request has waited 900 ms for a connection of a pool, and then timed out.
+#[test]
+fn timeout_that_is_reported_late_does_not_put_off_the_end() {
+    let machine = withdrawn(&request(HOUR, 1_000), Err(lost_reply()), at(1_900));
+    assert_eq!(end_in_silence(machine, at(1_900)), at(1_000) + LIMIT);
+}
+
+#[test]
+fn caller_that_comes_back_gets_its_attempt_unless_the_server_is_silent() {
+    let slow_server = (Ok(Response::Released), 600, LIMIT);
+    let broken_connection = (Err(lost_reply()), 10, LIMIT - ms(10));
+    let blocked_again = (Err(lost_reply()), 2_000, LIMIT);
+    for (reply, took, expected) in [slow_server, broken_connection, blocked_again] {
+        let mut machine = withdrawn(&request(HOUR, 0), Ok(Response::Granted), at(5_000));
+        let Step::Send { id, op: Op::Release { .. }, .. } = machine.poll(at(5_000)) else {
+            panic!("a rollback")
+        };
+        machine.handle(Event::Reply(id, reply), at(5_000 + took));
+        let Step::Send { op: Op::Acquire { .. }, timeout, .. } = machine.poll(at(5_000 + took))
+        else {
+            panic!("no attempt after {took} ms")
+        };
+        assert_eq!(timeout, expected);
+    }
+}
