@@ -4,7 +4,7 @@ use super::{lease_manager::Leases, *};
 use crate::{ReleaseOutcome, options::HoldLimits};
 
 /// Runs `machine` on a server that is silent: each operation takes all of its timeout. Returns when it ended.
-fn end_on_silent_server<M: StateMachine>(
+pub(super) fn end_on_silent_server<M: StateMachine>(
     machine: &mut M,
     mut now: Timestamp,
 ) -> (M::Output, Timestamp) {

@@ -1,6 +1,7 @@
 //! Callers whose futures are kept and not polled: they cost the others a moment, and never hold the lock beside them.
 
 use super::{
+    outages::end_on_silent_server,
     server_queue::{Enqueued, HOUR, channel, client, facts},
     *,
 };
@@ -118,21 +119,11 @@ fn withdrawn(
 }
 
 /// Lets every request time out, and returns the time at which the caller fails.
-fn end_in_silence(mut machine: Acquire, mut now: Timestamp) -> Timestamp {
-    loop {
-        match machine.poll(now) {
-            Step::Send { id, timeout, .. } => {
-                now = now + timeout;
-                machine.handle(Event::Reply(id, Err(lost_reply())), now);
-            }
-            Step::Wait(until) => now = until,
-            Step::Done(AcquireOutcome::Failed(_)) => {
-                assert!(machine.orphaned_tokens().contains(&token("me")));
-                return now;
-            }
-            Step::Done(other) => panic!("{other:?}"),
-        }
-    }
+fn end_in_silence(mut machine: Acquire, now: Timestamp) -> Timestamp {
+    let (outcome, end) = end_on_silent_server(&mut machine, now);
+    assert!(matches!(outcome, AcquireOutcome::Failed(_)), "{outcome:?}");
+    assert!(machine.orphaned_tokens().contains(&token("me")));
+    end
 }
 
 #[test]
