@@ -5,12 +5,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tairlock::{BackendErrorKind, LossReason, ReleaseOutcome};
+use tairlock::{BackendErrorKind, Confirm, LossReason, ReleaseOutcome};
 use tairlock_core::proto::SENTINEL_INTERVAL;
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
-    deployment::Sentinels,
+    deployment::{Replicated, Sentinels},
     driver::{Config, Driver, LockOptions, TestClient, TestGuard, ValueOptions},
+    proxy::Fault,
     real_time::wait_until,
     test_server::Endpoint,
 };
@@ -26,6 +27,8 @@ for_either_driver!(
     silent_sentinels_delay_no_call_beyond_its_timeout,
     sentinel_errors_name_the_cause,
     sentinel_and_server_passwords_are_separate,
+    role_shares_the_round_trip_of_the_probes,
+    named_replica_is_refused_until_its_promotion,
 );
 
 /// Lost, or the new primary has our token.
@@ -64,9 +67,7 @@ fn clients_leave_a_primary_that_still_takes_writes(driver: &dyn Driver) {
         sentinel.deny("SUBSCRIBE");
         sentinel.deny("SENTINEL MASTER");
     }
-    let port = old.port().to_string();
-    let stale = format!("*2\r\n$9\r\n127.0.0.1\r\n${}\r\n{port}\r\n", port.len());
-    cut_off.answer("SENTINEL GET-MASTER-ADDR-BY-NAME", stale.as_bytes());
+    name_primary(&cut_off, old.port());
     let lists =
         [deployment.urls(), vec![terse.url()], vec![cut_off.url(), deployment.urls().remove(0)]];
     let connect = |urls| patient(driver, Endpoint::Sentinel(deployment.name().to_owned(), urls));
@@ -242,4 +243,52 @@ fn sentinel_and_server_passwords_are_separate(driver: &dyn Driver) {
     assert_eq!(kind(outcome), BackendErrorKind::Auth);
     let bare = deployment.urls().iter().map(|url| url.replace(":s3cret@", "")).collect();
     assert_eq!(kind(under("redis://:s3cret@main", bare).map(|_| ())), BackendErrorKind::Auth);
+}
+
+/// Returns a sentinel that names `primary`, and the settings of its clients. `server` answers all other commands.
+fn sentinel_naming(primary: &Proxy, server: &Server) -> (Proxy, Config) {
+    let sentinel = Proxy::start(server.addr()).expect("a proxy");
+    name_primary(&sentinel, primary.port());
+    let config = Config::patient(Endpoint::Sentinel("main".to_owned(), vec![sentinel.url()]));
+    (sentinel, config)
+}
+
+fn name_primary(sentinel: &Proxy, port: u16) {
+    let port = port.to_string();
+    let address = format!("*2\r\n$9\r\n127.0.0.1\r\n${}\r\n{port}\r\n", port.len());
+    sentinel.answer("SENTINEL GET-MASTER-ADDR-BY-NAME", address.as_bytes());
+}
+
+fn role_shares_the_round_trip_of_the_probes(driver: &dyn Driver) {
+    let servers = Replicated::start(Server::redis7, 1).expect("a replica");
+    for confirm in [None, Some(Confirm::replicas(1))] {
+        let primary = Proxy::start(servers.primary().addr()).expect("a proxy");
+        let (_sentinel, config) = sentinel_naming(&primary, servers.primary());
+        let client = driver.connect(&Config { confirm, ..config }).expect("a client");
+        take(&*client, &LockOptions::new("k").wait(60_000)).release().expect("a release");
+        let commands = primary.commands();
+        let probes: Vec<_> = commands.iter().filter(|it| it.is("CAD")).collect();
+        assert!(!probes.is_empty(), "{:?}", primary.texts());
+        for probe in probes {
+            let role =
+                commands.iter().find(|it| it.is("ROLE") && it.connection == probe.connection);
+            assert_eq!(role.map(|it| it.round_trip), Some(probe.round_trip), "{confirm:?}");
+        }
+    }
+}
+
+fn named_replica_is_refused_until_its_promotion(driver: &dyn Driver) {
+    for closes_at_probes in [false, true] {
+        let servers = Replicated::start(Server::redis7, 1).expect("a replica");
+        let replica = Proxy::start(servers.replica(0).addr()).expect("a proxy");
+        if closes_at_probes {
+            replica.always("CAD", Fault::LoseRequest);
+        }
+        let (_sentinel, config) = sentinel_naming(&replica, servers.primary());
+        let error = driver.connect(&config).map(drop).expect_err("a replica");
+        assert!(format!("{error:?}").contains("not a primary yet"), "{error:?}");
+        servers.promote(0).expect("promoted");
+        let client = driver.connect(&config).expect("a client");
+        assert!(is_granted_by(&*client, servers.replica(0), "k"));
+    }
 }
