@@ -265,7 +265,8 @@ fn role_shares_the_round_trip_of_the_probes(driver: &dyn Driver) {
         let primary = Proxy::start(servers.primary().addr()).expect("a proxy");
         let (_sentinel, config) = sentinel_naming(&primary, servers.primary());
         let client = driver.connect(&Config { confirm, ..config }).expect("a client");
-        take(&*client, &LockOptions::new("k").wait(60_000)).release().expect("a release");
+        let guard = take(&*client, &LockOptions::new("k").wait(60_000));
+        assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
         let commands = primary.commands();
         let probes: Vec<_> = commands.iter().filter(|it| it.is("CAD")).collect();
         assert!(!probes.is_empty(), "{:?}", primary.texts());
