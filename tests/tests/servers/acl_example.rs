@@ -3,7 +3,7 @@
 
 use anyhow::Result;
 use tairlock::{Client, distributed_lock, optimistic_retry, run_once};
-use tairlock_tests::{HANG_TIMEOUT, LONG_TIMEOUT, Server};
+use tairlock_tests::{HANG_TIMEOUT, LONG_TIMEOUT, Server, server::Builder};
 use tairlock_tidy::files::root;
 
 use crate::fairness::await_queue_length;
@@ -24,13 +24,14 @@ async fn export_orders(client: &Client, day: u64, result: u32) -> Result<u32> {
     Ok(result)
 }
 
-/// Sends the page's command, and returns the URL for its user.
-fn create_user(server: &Server) -> Result<String> {
+/// Starts `server` with the page's user in its configuration. Returns it, and the URL for that user.
+fn start_with_user(server: Builder) -> Result<(Server, String)> {
     let page = std::fs::read_to_string(root().join("docs/reference/servers.md"))?;
-    let block = page.split("```").find_map(|block| block.strip_prefix("text\nACL SETUSER "));
+    let block = page.split("```").find_map(|block| block.strip_prefix("text\nuser "));
     let words: Vec<_> = block.expect("an example").split_whitespace().collect();
-    redis::cmd("ACL").arg("SETUSER").arg(&words).exec(&mut server.cli())?;
-    Ok(format!("redis://{}:secret@{}/", words[0], server.addr()))
+    let server = server.user(&words.join(" ")).start()?;
+    let url = format!("redis://{}:secret@{}/", words[0], server.addr());
+    Ok((server, url))
 }
 
 async fn connect(url: &str) -> Result<Client> {
@@ -41,8 +42,7 @@ async fn connect(url: &str) -> Result<Client> {
 #[tokio::test(flavor = "multi_thread")]
 async fn example_user_runs_the_three_attributes_without_a_refusal() -> Result<()> {
     for server in [Server::redis7, Server::redis62, Server::redis8, Server::valkey9] {
-        let server = server().start()?;
-        let url = create_user(&server)?;
+        let (server, url) = start_with_user(server())?;
         let client = connect(&url).await?;
 
         let guard = client.lock("lock:order:42").fence(true).acquire().await?;
