@@ -159,3 +159,17 @@ fn caller_that_comes_back_gets_its_attempt_unless_the_server_is_silent() {
         assert_eq!(timeout, expected);
     }
 }
+
+/// The rollback shows that the server is not silent, although the caller reads its reply after the first end.
+#[test]
+fn answered_rollback_gives_the_retry_its_whole_time() {
+    let mut machine = withdrawn(&request(HOUR, 1_000), Err(lost_reply()), at(1_500));
+    let Step::Send { id, op: Op::Release { .. }, .. } = machine.poll(at(1_500)) else {
+        panic!("a rollback")
+    };
+    machine.handle(Event::Reply(id, Ok(Response::KeyMissing)), at(2_100));
+    let Step::Send { op: Op::Acquire { .. }, timeout, .. } = machine.poll(at(2_100)) else {
+        panic!("no attempt")
+    };
+    assert_eq!(timeout, LIMIT);
+}
