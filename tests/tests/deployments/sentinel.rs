@@ -1,6 +1,7 @@
 //! Locks on the primary that sentinels report, through failovers.
 
 use std::{
+    fmt::Debug,
     thread,
     time::{Duration, Instant},
 };
@@ -16,7 +17,9 @@ use tairlock_tests::{
     test_server::Endpoint,
 };
 
-use crate::{add, client_of, for_either_driver, kind, listeners, patient, take, under};
+use crate::{
+    add, client_of, degrading::send, for_either_driver, kind, listeners, patient, take, under,
+};
 
 for_either_driver!(
     clients_leave_a_primary_that_still_takes_writes,
@@ -27,8 +30,9 @@ for_either_driver!(
     silent_sentinels_delay_no_call_beyond_its_timeout,
     sentinel_errors_name_the_cause,
     sentinel_and_server_passwords_are_separate,
-    role_shares_the_round_trip_of_the_probes,
-    named_replica_is_refused_until_its_promotion,
+    further_connection_sends_role_with_its_probes,
+    further_connection_refuses_a_replica,
+    paused_replica_is_recognised_at_the_start_and_after_a_failure,
 );
 
 /// Lost, or the new primary has our token.
@@ -259,37 +263,59 @@ fn name_primary(sentinel: &Proxy, port: u16) {
     sentinel.answer("SENTINEL GET-MASTER-ADDR-BY-NAME", address.as_bytes());
 }
 
-fn role_shares_the_round_trip_of_the_probes(driver: &dyn Driver) {
+/// Returns a client whose first grant opens a further connection.
+fn confirming(driver: &dyn Driver, config: Config) -> Box<dyn TestClient> {
+    let confirm = Some(Confirm::replicas(1).timeout(Duration::from_secs(3)));
+    driver.connect(&Config { confirm, ..config }).expect("a client")
+}
+
+#[track_caller]
+fn assert_no_primary<T>(result: Result<T, impl Debug>) {
+    let error = format!("{:?}", result.map(drop).expect_err("a replica"));
+    assert!(error.contains("not a primary yet"), "{error}");
+}
+
+fn further_connection_sends_role_with_its_probes(driver: &dyn Driver) {
     let servers = Replicated::start(Server::redis7, 1).expect("a replica");
-    for confirm in [None, Some(Confirm::replicas(1))] {
-        let primary = Proxy::start(servers.primary().addr()).expect("a proxy");
-        let (_sentinel, config) = sentinel_naming(&primary, servers.primary());
-        let client = driver.connect(&Config { confirm, ..config }).expect("a client");
+    let primary = Proxy::start(servers.primary().addr()).expect("a proxy");
+    let (_sentinel, config) = sentinel_naming(&primary, servers.primary());
+    let client = confirming(driver, config);
+    let _guard = take(&*client, &LockOptions::new("k").wait(60_000));
+    let commands = primary.commands();
+    let confirms = commands.iter().find(|it| it.is("WAIT 1")).expect("a wait").connection;
+    let round_trip_of = |name| {
+        commands.iter().find(|it| it.is(name) && it.connection == confirms).expect(name).round_trip
+    };
+    assert_eq!(round_trip_of("ROLE"), round_trip_of("CAD"));
+}
+
+fn further_connection_refuses_a_replica(driver: &dyn Driver) {
+    for hangs_up_at_probes in [false, true] {
+        let servers = Replicated::start(Server::redis7, 1).expect("a replica");
+        let named = Proxy::start(servers.primary().addr()).expect("a proxy");
+        let (_sentinel, config) = sentinel_naming(&named, servers.primary());
+        let client = confirming(driver, config);
+        named.retarget(servers.replica(0).addr());
+        if hangs_up_at_probes {
+            named.always("CAD", Fault::LoseRequest);
+        }
+        assert_no_primary(client.try_acquire(&LockOptions::new("refused")));
+        assert_eq!(named.count("SET refused"), 0);
+        named.retarget(servers.primary().addr());
         let guard = take(&*client, &LockOptions::new("k").wait(60_000));
         assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
-        let commands = primary.commands();
-        let probes: Vec<_> = commands.iter().filter(|it| it.is("CAD")).collect();
-        assert!(!probes.is_empty(), "{:?}", primary.texts());
-        for probe in probes {
-            let role =
-                commands.iter().find(|it| it.is("ROLE") && it.connection == probe.connection);
-            assert_eq!(role.map(|it| it.round_trip), Some(probe.round_trip), "{confirm:?}");
-        }
     }
 }
 
-fn named_replica_is_refused_until_its_promotion(driver: &dyn Driver) {
-    for closes_at_probes in [false, true] {
-        let servers = Replicated::start(Server::redis7, 1).expect("a replica");
-        let replica = Proxy::start(servers.replica(0).addr()).expect("a proxy");
-        if closes_at_probes {
-            replica.always("CAD", Fault::LoseRequest);
-        }
-        let (_sentinel, config) = sentinel_naming(&replica, servers.primary());
-        let error = driver.connect(&config).map(drop).expect_err("a replica");
-        assert!(format!("{error:?}").contains("not a primary yet"), "{error:?}");
-        servers.promote(0).expect("promoted");
-        let client = driver.connect(&config).expect("a client");
-        assert!(is_granted_by(&*client, servers.replica(0), "k"));
-    }
+/// Such a server answers `ROLE`, but no probe.
+fn paused_replica_is_recognised_at_the_start_and_after_a_failure(driver: &dyn Driver) {
+    let servers = Replicated::start(Server::redis7, 1).expect("a replica");
+    let named = Proxy::start(servers.primary().addr()).expect("a proxy");
+    let (_sentinel, config) = sentinel_naming(&named, servers.primary());
+    let client = driver.connect(&config).expect("a client");
+    send(servers.replica(0), "CLIENT PAUSE 600000 WRITE");
+    named.retarget(servers.replica(0).addr());
+    assert_no_primary(driver.connect(&config));
+    named.cut();
+    assert_no_primary(client.try_acquire(&LockOptions::new("k")));
 }
