@@ -173,3 +173,11 @@ fn answered_rollback_gives_the_retry_its_whole_time() {
     };
     assert_eq!(timeout, LIMIT);
 }
+
+/// The rollback must first connect, and nothing suggests a silent server.
+#[test]
+fn caller_that_comes_back_to_a_closed_connection_has_a_whole_timeout() {
+    let closed = BackendError::ambiguous(BackendErrorKind::Unreachable, "closed");
+    let machine = withdrawn(&request(HOUR, 1_000), Err(closed), at(1_500));
+    assert_eq!(end_in_silence(machine, at(1_500)), at(1_500) + LIMIT);
+}
