@@ -10,7 +10,7 @@ use crate::{
     tair,
 };
 
-const RELEASE: &str = "7a24b0b8";
+const RELEASE: &str = "2fed146f";
 const TURNS: usize = 25;
 
 /// The program of one revision, at one server.
