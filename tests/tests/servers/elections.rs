@@ -117,3 +117,28 @@ fn observer_reports_an_outage_and_the_leader_after_it() {
         assert_eq!(change.leader().expect("a leader").term(), Some(guard.term().number()));
     }
 }
+
+/// Each leader resigned during its row, and the next one sent that row again.
+#[cfg(feature = "http")]
+#[test]
+fn leaders_that_get_sigterm_during_a_row_send_each_row_once() {
+    use redis::Commands as _;
+
+    let server = Server::redis7().start().expect("a server");
+    let url = server.url();
+    // With this TTL, a term that is left to expire fails the test.
+    let variables = [("TAIRLOCK_URL", &*url), ("TAIRLOCK_TIMEOUT", "30s"), ("TAIRLOCK_TTL", "1h")];
+    let start = |_| Program::start_with(env!("CARGO_BIN_EXE_outbox"), &[], &variables);
+    let mut instances: Vec<_> = (0..5).map(start).collect::<Result<_, _>>().expect("processes");
+    let mut database = server.cli();
+    while !instances.is_empty() {
+        let (_, sender): (String, u32) = database.blpop("senders", 60.0).expect("a leader");
+        for mut leader in instances.extract_if(.., |it| it.id() == sender) {
+            leader.terminate();
+            assert!(leader.exited_successfully());
+        }
+    }
+    let sent: Vec<u64> = database.lrange("sent", 0, -1).expect("the rows");
+    let marked: u64 = database.scard("marked").expect("their number");
+    assert_eq!(sent, Vec::from_iter(0..marked));
+}
