@@ -88,3 +88,21 @@ async fn begun_that_meets_the_record_of_the_next_holder_is_a_loss() {
     let lost = store.run(call).await.unwrap();
     assert!(lost.as_ref().is_err_and(tairlock::Error::is_lost), "{lost:?}");
 }
+
+/// The caller was told that another client held the lock.
+#[tokio::test]
+async fn last_begun_that_meets_its_own_first_copy_is_a_timeout() {
+    let store = TestStore::new();
+    let (call, deliver) = hold_up_begun(&store, Ok(7)).await;
+    store.inject(Fault::command_lost().during(Operation::Write).times(3));
+    store.advance(ms(3_500)).await;
+    // The first copy arrives after the last read, and the reply to the last copy after 5 s.
+    store.inject(Fault::slow(ms(700)).during(Operation::Read));
+    store.advance(ms(900)).await;
+    deliver.await;
+    store.inject(Fault::slow(ms(700)).during(Operation::Write));
+    let error = store.run(call).await.unwrap().unwrap_err();
+    assert!(error.to_string().contains("too slow to record that the work begins"), "{error}");
+    assert_eq!(error.backend_error().unwrap().kind(), tairlock::BackendErrorKind::Timeout);
+    assert_eq!(next_caller(&store).await.unwrap(), 99);
+}
