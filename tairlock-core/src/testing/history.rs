@@ -52,26 +52,33 @@ pub enum Outcome {
 pub(super) struct Command {
     pub(super) operation: Operation,
     pub(super) key: Key,
+    /// The index of its reply in that of a batch.
+    index: usize,
 }
 
-/// Returns the commands that `op` consists of. Those by which a client watches a key or claims a value are none.
+/// Returns the commands that `op` consists of, without those about the further keys of a lock.
 pub(super) fn commands(op: &Op) -> Vec<Command> {
+    let parts = parts(op).into_iter().enumerate();
+    let commands = parts.map(|(index, (operation, key))| Command { operation, key, index });
+    commands.filter(|command| !is_companion_key(command.key.as_bytes())).collect()
+}
+
+/// Returns the parts of `op`. One by which a client watches a key or claims a value has none.
+fn parts(op: &Op) -> Vec<(Operation, Key)> {
     let operation = match op {
         Op::RenewBatch(renewals) => {
-            let of = |key: &Key| Command { operation: Operation::Renew, key: key.clone() };
-            return renewals.iter().map(|renewal| of(&renewal.key)).collect();
+            return renewals.iter().map(|it| (Operation::Renew, it.key.clone())).collect();
         }
         Op::AcquireBatch(ops) | Op::ReleaseBatch(ops) => {
-            return ops.iter().flat_map(commands).collect();
+            return ops.iter().flat_map(parts).collect();
         }
         Op::Transaction(transaction) => {
             // A commit is a write of every value that it compares.
             let operation =
                 if transaction.is_commit() { Operation::Write } else { Operation::Read };
-            let parts = transaction.parts.iter();
-            return parts.map(|part| Command { operation, key: part.key.clone() }).collect();
+            return transaction.parts.iter().map(|part| (operation, part.key.clone())).collect();
         }
-        Op::Confirmed(confirmed) => return commands(&confirmed.op),
+        Op::Confirmed(confirmed) => return parts(&confirmed.op),
         Op::InspectBatch { .. }
         | Op::InspectLeader(_)
         | Op::CountWaiters(_)
@@ -93,8 +100,7 @@ pub(super) fn commands(op: &Op) -> Vec<Command> {
         Op::Fenced(_, FencedAction::Get) => Operation::Read,
         Op::Fenced(_, FencedAction::Set(_)) => Operation::Write,
     };
-    let key = op.key().filter(|key| !is_companion_key(key.as_bytes()));
-    key.map(|key| Command { operation, key: key.clone() }).into_iter().collect()
+    op.key().map(|key| (operation, key.clone())).into_iter().collect()
 }
 
 impl Outcome {
@@ -132,9 +138,9 @@ impl History {
         reply: Option<&Result<Response, BackendError>>,
     ) {
         let Some(reply) = reply.or(executed) else { return };
-        for (index, Command { operation, key }) in commands.iter().enumerate() {
+        for Command { operation, key, index } in commands {
             let part = match reply {
-                Ok(Response::Batch(replies)) => replies.get(index).unwrap_or(reply),
+                Ok(Response::Batch(replies)) => replies.get(*index).unwrap_or(reply),
                 reply => reply,
             };
             let (machine, outcome) = (machine.to_owned(), Outcome::new(*operation, part));

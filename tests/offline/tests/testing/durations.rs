@@ -103,3 +103,15 @@ async fn lease_is_lost_during_an_outage_before_its_key_expires() {
     assert_eq!(store.run(guard.lost()).await, LossReason::Unreachable);
     assert_eq!(store.elapsed(), millis(889));
 }
+
+/// After a day, the key of the fence is renewed too. It was then taken for a held lock.
+#[tokio::test]
+async fn term_of_more_than_a_day_leaves_no_held_lock() {
+    let store = TestStore::new();
+    let election = store.client().election("scheduler").ttl(secs(3_600));
+    let term = store.run(election.campaign()).await.unwrap();
+    store.advance(secs(25 * 3_600)).await;
+    assert_eq!(store.run(term.resign()).await.unwrap(), ReleaseOutcome::Released);
+    store.assert_all_released();
+    assert!(store.history().iter().all(|entry| entry.key.as_bytes() == b"scheduler"));
+}
