@@ -3,6 +3,7 @@
 use std::{env::consts::ARCH, fs, process::Command, thread};
 
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
+use tairlock_tests::program::Program;
 
 use crate::fixtures::{Cli, Output, TAIRLOCK, server};
 
@@ -197,4 +198,37 @@ fn command_that_dies_with_its_watchdog_leaves_an_unknown_outcome() {
     let ended = cli.output(&["run", "job", "--once", "-c", "kill -KILL $PPID; exec sleep 600"]);
     assert!(ended.code == Some(125) && ended.stderr.contains("was killed"), "{ended:?}");
     assert_eq!(cli.output(&["run", "job", "--once", "true"]).code, Some(122));
+}
+
+/// Starts the program as process 1. Its lines include those of its standard error.
+fn start_container(cli: &Cli, arguments: &str) -> Program {
+    let script = format!("exec \"$0\" {arguments} 2>&1");
+    let namespaces = ["--map-root-user", "--pid", "--kill-child", "--mount-proc"];
+    cli.start_program("unshare", &[&namespaces[..], &["sh", "-c", &script, TAIRLOCK]].concat())
+}
+
+/// The kernel drops a signal for which process 1 has no handler.
+#[test]
+fn watch_as_process_one_ends_at_a_signal() {
+    let (_server, cli) = server();
+    for (signal, code) in [("TERM", 143), ("INT", 130)] {
+        let mut watch = start_container(&cli, "watch job");
+        assert!(watch.line().contains("job: free"));
+        let kill = format!("kill -{signal} $(cat /proc/{0}/task/{0}/children)", watch.id());
+        assert!(Command::new("sh").args(["-c", &kill]).status().expect("a shell").success());
+        assert_eq!(watch.exit_code(), Some(code));
+    }
+}
+
+/// Both containers have the same host name and pid, so the second one took the holder for itself.
+#[test]
+fn restarted_container_is_told_that_its_predecessor_holds_the_lock() {
+    let (_server, cli) = server();
+    let mut killed = start_container(&cli, "run job --ttl 1h -c 'echo ready; exec sleep 600'");
+    assert_eq!(killed.line(), "ready");
+    killed.kill();
+    for (wait, expected) in [("0", "is busy: held by "), ("forever", "\"job\", held by ")] {
+        let message = start_container(&cli, &format!("run job --wait {wait} true")).line();
+        assert!(message.contains(expected), "{message}");
+    }
 }
