@@ -181,3 +181,19 @@ fn caller_that_comes_back_to_a_closed_connection_has_a_whole_timeout() {
     let machine = withdrawn(&request(HOUR, 1_000), Err(closed), at(1_500));
     assert_eq!(end_in_silence(machine, at(1_500)), at(1_500) + LIMIT);
 }
+
+/// The error named the rest of the timeout that the retry had.
+#[test]
+fn timeout_of_a_late_retry_names_the_time_that_the_caller_has_waited() {
+    let mut machine = caller(&Arc::default(), &request(HOUR, 0), "me", at(0));
+    let Step::Send { id, .. } = machine.poll(at(0)) else { panic!("an attempt") };
+    let closed = BackendError::ambiguous(BackendErrorKind::Unreachable, "closed");
+    machine.handle(Event::Reply(id, Err(closed)), at(999));
+    let Step::Send { id, timeout, .. } = machine.poll(at(999)) else { panic!("a retry") };
+    assert_eq!(timeout, ms(1));
+    machine.handle(Event::Reply(id, Err(BackendError::no_reply(timeout))), at(1_000));
+    let Step::Done(AcquireOutcome::Failed(error)) = machine.poll(at(1_000)) else {
+        panic!("a failure")
+    };
+    assert_eq!(error.to_string(), "no reply within 1s");
+}

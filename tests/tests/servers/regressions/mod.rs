@@ -14,6 +14,8 @@ mod lease_lost_beside_open_connection;
 #[cfg(feature = "tokio")]
 mod lease_without_its_thread;
 mod lock_kept_by_unpolled_waiter;
+#[cfg(feature = "tokio")]
+mod no_time_for_a_reply;
 mod open_connection_left_unused;
 mod opening_misled_by_brief_error;
 mod oversized_update_sent_again_and_again;
