@@ -19,7 +19,7 @@ use crate::{
 };
 
 const KEY: &str = "busy";
-const WAIT: Duration = ms(3_000);
+pub const WAIT: Duration = ms(3_000);
 
 pub enum Contender {
     Own(Box<Lock>),
@@ -29,7 +29,7 @@ pub enum Contender {
 
 impl Contender {
     /// Returns a client of a quorum, or one with `fair(false)` if there is a single server.
-    pub fn own(links: &[Link]) -> Self {
+    pub fn own(links: &[Link], wait: Duration) -> Self {
         let runtime = Runtime::Ticking { phase: random(|it| it.ms(0, 1)) };
         let host = Arc::new(Host::new(Setup::PLAIN, random(|it| it.next())).on(runtime));
         let member = |link: &Link| Arc::new(link.clone()) as Arc<dyn Backend>;
@@ -42,7 +42,7 @@ impl Contender {
             }
         };
         let (client, _) = __simulated_client(Client::builder(), host, backend).unwrap();
-        let lock = client.lock(KEY).wait(WAIT);
+        let lock = client.lock(KEY).wait(wait);
         Self::Own(Box::new(if links.len() == 1 { lock.fair(false) } else { lock }))
     }
 

@@ -9,7 +9,7 @@ use tairlock_offline::{
     world::{now, simulate, sleep, spawn},
 };
 
-use super::contender::Contender;
+use super::contender::{Contender, WAIT};
 use crate::{
     loads::{exponential, link::Link, uniform},
     ms,
@@ -25,6 +25,10 @@ pub struct Load {
     pub calls: usize,
     /// The mean time under the lock.
     pub section: Duration,
+    /// The time under the lock of the hundredth call, if that call is unusual.
+    pub slow_section: Option<Duration>,
+    /// The `wait` of tairlock's clients.
+    pub wait: Duration,
     /// The share of the time for which the calls would occupy an ideal queue.
     pub utilisation: f64,
     /// The tasks of a further client that take the lock again and again, and their time under it.
@@ -37,6 +41,7 @@ pub struct Figures {
     /// The p99 of the waits, as a multiple of that in a queue which hands over in a round trip.
     pub slowdown: f64,
     pub timeouts: usize,
+    pub median_wait: Duration,
     /// The requests to each server for a call.
     pub requests: f64,
 }
@@ -50,6 +55,8 @@ impl Load {
             are_foreign: false,
             calls: 6_000,
             section: ms(millis),
+            slow_section: None,
+            wait: WAIT,
             utilisation,
             loops: 0,
             loop_section: Duration::ZERO,
@@ -79,7 +86,7 @@ impl Load {
     }
 
     fn start_loops(self, links: &[Link], is_held: &Rc<Cell<bool>>) {
-        let worker = Rc::new(Contender::own(links));
+        let worker = Rc::new(Contender::own(links, self.wait));
         for _ in 0..self.loops {
             let worker = Rc::clone(&worker);
             let is_held = Rc::clone(is_held);
@@ -94,7 +101,7 @@ impl Load {
     async fn offer(self, links: &[Link], is_held: &Rc<Cell<bool>>) -> Figures {
         let start = |_| match self.are_foreign {
             true => Contender::Foreign(links.to_vec()),
-            false => Contender::own(links),
+            false => Contender::own(links, self.wait),
         };
         let clients: Vec<_> = (0..self.clients).map(start).map(Rc::new).collect();
         // The calls have a random stream of their own, so that every revision meets the same ones.
@@ -103,9 +110,10 @@ impl Load {
         let mut calls = Vec::new();
         let mut ideal_waits = Vec::new();
         let mut ideal_release = now();
-        for _ in 0..self.calls {
+        for number in 1..=self.calls {
             sleep(interval.mul_f64(exponential(&mut random))).await;
             let section = self.section.mul_f64((1.0 + 4.0 * uniform(&mut random)) / 3.0);
+            let section = self.slow_section.filter(|_| number == 100).unwrap_or(section);
             let client = Rc::clone(&clients[random.below(self.clients)]);
             calls.push(spawn(call(client, Rc::clone(is_held), section)));
             let ideal_grant = ideal_release.max(now()) + ROUND_TRIP;
@@ -115,7 +123,8 @@ impl Load {
         let waits: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
         Figures {
             timeouts: self.calls - waits.len(),
-            slowdown: p99(waits).div_duration_f64(p99(ideal_waits)),
+            median_wait: percentile(&waits, 50),
+            slowdown: percentile(&waits, 99).div_duration_f64(percentile(&ideal_waits, 99)),
             requests: lock(&links[0].server).commands as f64 / self.calls as f64,
         }
     }
@@ -138,7 +147,8 @@ async fn hold(is_held: &Cell<bool>, time: Duration) {
     is_held.set(false);
 }
 
-fn p99(mut times: Vec<Duration>) -> Duration {
+fn percentile(times: &[Duration], percent: usize) -> Duration {
+    let mut times = times.to_vec();
     times.sort_unstable();
-    times[times.len() * 99 / 100]
+    times[times.len() * percent / 100]
 }

@@ -4,6 +4,7 @@ mod contender;
 mod load;
 
 use self::load::Load;
+use crate::ms;
 
 /// Asserts that no call times out, and that the geometric means of the figures keep these limits.
 #[track_caller]
@@ -55,4 +56,23 @@ fn foreign_poller_beside_a_loop_rarely_times_out() {
         let timeouts = Load { are_foreign: true, ..load }.play().timeouts;
         assert!(timeouts <= load.calls / 200, "{timeouts} timeouts");
     }
+}
+
+/// Every later call waited for its whole `wait` at a free lock.
+#[test]
+fn waits_return_to_normal_after_one_slow_section() {
+    for (servers, wait, slow) in [(3, 500, 1_200), (3, 3_000, 3_500), (1, 500, 1_200)] {
+        let slow_section = Some(ms(slow));
+        let load = Load { servers, wait: ms(wait), slow_section, ..Load::random(1, 2, 0.25) };
+        let median = load.play().median_wait;
+        assert!(median < ms(5), "{median:?}");
+    }
+}
+
+/// Each caller's last attempt cut the long gap short, and the next caller owed all of it again.
+#[test]
+fn short_wait_does_not_keep_a_busy_client_in_its_gap() {
+    let load = Load { wait: ms(200), ..Load::random(1, 15, 0.75) };
+    let timeouts = load.play().timeouts;
+    assert!(timeouts <= load.calls / 10, "{timeouts} timeouts");
 }
