@@ -73,9 +73,8 @@ pub struct Load {
     pub lasts: Duration,
     /// The time from which calls count for the percentiles.
     pub timed_from: Duration,
-    /// The limits of p50 and of the rate, as multiples of the baseline's.
+    /// The limit of p50, as a multiple of the baseline's.
     pub p50_factor: f64,
-    pub rate_factor: f64,
     /// The number of runs for each seed: more than one if a few long waits decide the figures.
     pub repeats: u64,
     pub target: Option<Target>,
@@ -117,7 +116,6 @@ impl Load {
             lasts: ms(3_000),
             timed_from: Duration::ZERO,
             p50_factor: 1.25,
-            rate_factor: 0.9,
             repeats: 1,
             target: None,
         }

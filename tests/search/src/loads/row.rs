@@ -54,7 +54,7 @@ impl Row {
             (now.failed > most_failed, "more calls fail than in the baseline's worst run"),
             (now.p50 > load.p50_factor * before.p50, "p50 is too far above the baseline's"),
             (now.p99 > 1.25 * before.p99, "p99 is too far above the baseline's"),
-            (now.rate < load.rate_factor * before.rate, "the rate is too far below the baseline's"),
+            (now.rate < 0.9 * before.rate, "the rate is too far below the baseline's"),
             (now.share < 0.5 * before.share, "the smallest share is below half of the baseline's"),
             (has_no_conflicts && now.commands > 1.01 * before.commands, "it needs more commands"),
         ];

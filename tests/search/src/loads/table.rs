@@ -22,13 +22,7 @@ pub fn loads() -> Vec<(String, Load)> {
     vary("3 attempts", &["4 at 500"], &|it| it.max_attempts(3).target(Target::ReliableAsBare));
     vary("5 attempts", &["4 at 500"], &|it| it.max_attempts(5).target(Target::ReliableAsBare));
     vary("5 attempts", &everyday[1..], &with_attempts(5));
-    vary("5 attempts", &["4 at 2000, one 2.2 ms away"], &with_attempts(5));
-    // The distant client gets its slices, whereas with 0.1.10 its calls fail. The next baseline
-    // ends this allowance.
-    vary("5 attempts", &["4 loop, one 5.2 ms away"], &|it| Load {
-        rate_factor: 0.7,
-        ..it.max_attempts(5)
-    });
+    vary("5 attempts", &uneven, &with_attempts(5));
     vary("10 attempts", &both, &with_attempts(10));
     vary("20 attempts", &["4 at 500"], &|it| it.max_attempts(20).target(Target::NearBare));
     vary("4 attempts", &["8 together", "32 together"], &with_attempts(4));
