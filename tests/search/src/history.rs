@@ -22,6 +22,11 @@ pub struct History {
 }
 
 impl History {
+    /// Describes how the run has broken the law of safety, if it has.
+    pub fn danger(&self) -> Option<&String> {
+        self.breach.as_ref().or(self.false_confirmation.as_ref())
+    }
+
     pub fn calls(&self, span: &Range<Duration>) -> impl Iterator<Item = &Call> {
         self.calls.iter().filter(|it| span.contains(&it.began))
     }

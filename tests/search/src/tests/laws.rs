@@ -5,7 +5,7 @@ use tairlock::Confirm;
 use super::troubled;
 use crate::{
     client::Setup,
-    judge::{Finding, Verdict, judge},
+    judge::{Finding, Verdict, after_overtime, judge},
     ms,
     run::Run,
     scenario::{CONFIRM_TIMEOUT, Scenario},
@@ -50,6 +50,20 @@ fn call_that_fails_in_a_clean_seed_is_a_step_back() {
     assert_eq!([brief.verdict, long.verdict], [Verdict::Clean, Verdict::Recovered]);
     assert_eq!(Change::between(&Scenario::calm(0), &brief, &long), Some(Change::StepBack));
     assert_eq!(Change::between(&Scenario::calm(0), &long, &brief), Some(Change::Better));
+}
+
+#[test]
+fn further_minute_tells_a_late_recovery_from_none() {
+    for (outage, capacity, expected) in [
+        (30_000, None, Verdict::Late),
+        (78_000, None, Verdict::NotRecovered),
+        (78_000, Some(0.5), Verdict::NotCarried),
+    ] {
+        let works = vec![Work::Lock];
+        let scenario = Scenario { works, capacity, ..troubled(0, Kind::Stall, outage) };
+        let (verdict, _) = after_overtime(&scenario, &(ms(16_000)..ms(26_000)), String::new());
+        assert_eq!(verdict, expected);
+    }
 }
 
 #[test]
