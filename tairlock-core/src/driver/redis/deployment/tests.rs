@@ -267,6 +267,16 @@ fn padding_of_every_variable_is_named_without_its_value() {
 }
 
 #[test]
+fn comment_behind_a_prefix_gets_a_warning() {
+    let warnings =
+        |value: &str| padding_warnings(|it| (it == "TAIRLOCK_PREFIX").then(|| value.into()));
+    assert!(warnings("shop#1:").is_empty());
+    for value in ["shop: # ours", "shop:\t#ours"] {
+        assert!(warnings(value)[0].contains("has a comment behind its value"), "{value}");
+    }
+}
+
+#[test]
 fn only_a_long_timeout_without_a_unit_is_doubtful() {
     let doubts = |setting, value: &str| doubt_warnings(&[setting], |_| Some(value.into()));
     let warning = "TAIRLOCK_TIMEOUT is read as 500s: a number without a unit means seconds; add \
