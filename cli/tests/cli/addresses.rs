@@ -39,7 +39,7 @@ fn refused_address_has_its_remedy_and_no_password() {
     let at = format!("127.0.0.1:{}", server.port());
     for (url, remedy) in [
         (format!("s3cret@{at}"), "write `redis://[user:password@]host[:port][/database]`"),
-        (format!("redis://{at}?db=3"), "`redis://host/3` to move"),
+        (format!("redis://{at}?db=3"), "`redis://host/3` if they obey"),
         (format!("redis://{at}?keyPrefix=app:"), "`--prefix`"),
         (format!("redis://{at}#s3cret@{at}"), "percent-encode"),
         (format!("redis://{at},redis://:s3cret@{at}"), "`--quorum`"),

@@ -85,3 +85,14 @@ fn client_that_has_reached_its_server_gets_no_advice_on_the_scheme() {
         assert!(!text.contains("rediss://"), "{text}");
     }
 }
+
+#[test]
+fn certificate_with_only_a_common_name_gets_its_remedy() {
+    tairlock_core::driver::redis::tls::choose_cryptography();
+    let certificates = Certificates::for_names(&[]).expect("certificates");
+    let server = Server::redis7().tls(&certificates).start().expect("a server");
+    let trust =
+        redis::TlsCertificates { client_tls: None, root_cert: Some(certificates.authority()) };
+    let client = redis::Client::build_with_tls(server.tls_url(), trust).expect("a client");
+    assert_remedy!("again with a `subjectAltName`", [1], redis_client(client.clone()));
+}

@@ -130,7 +130,8 @@ fn unusable_address_names_cause_and_remedy() {
     const RAW: [&str; 2] = ["an `@` behind a `/`, `?` or `#`", "percent-encode"];
     const SEVERAL: [&str; 2] = ["it names several servers", "`cluster`, `sentinel` or `quorum`"];
     const NO_SCHEME: [&str; 2] = ["it has no scheme", FORM];
-    const STAY_OR_MOVE: [&str; 2] = ["`redis://host/0` to stay", "`redis://host/3` to move"];
+    const STAY_OR_MOVE: [&str; 2] =
+        ["`redis://host/0` if programs", "`redis://host/3` if they obey"];
     for (url, [cause, remedy]) in [
         ("tair://h:1", ["the scheme `tair` is not supported", "redis, rediss"]),
         ("tcp://h:1", ["the scheme `tcp` is not supported", "redis, rediss"]),
@@ -169,10 +170,13 @@ fn unusable_address_names_cause_and_remedy() {
         ("redis://h:1?db=3", STAY_OR_MOVE),
         ("redis://h:1/?db=3", STAY_OR_MOVE),
         ("redis://h:1/?database=3", STAY_OR_MOVE),
-        ("redis://h:1/1?db=3", ["`redis://host/1` to stay", "`redis://host/3` to move"]),
-        ("redis://h:1?DB=s3cretpw", ["the option `DB`", "`redis://host/N` to move"]),
+        ("redis://h:1/1?db=3", ["`redis://host/1` if programs", "`redis://host/3` if they obey"]),
+        ("redis://h:1?DB=s3cretpw", ["the option `DB`", "`redis://host/N` if they obey"]),
         #[cfg(unix)]
-        ("unix:///s?database=3", ["`unix:///path?db=0` to stay", "`unix:///path?db=3` to move"]),
+        (
+            "unix:///s?database=3",
+            ["`unix:///path?db=0` if programs", "`unix:///path?db=3` if they obey"],
+        ),
         ("redis://h:1?keyPrefix=app:", ["`keyPrefix` does not set", "remove it to keep the keys"]),
         ("redis://h:1?ssl=s3cretpw", ["`ssl` is neither true nor false", "`rediss://` for TLS"]),
         ("rediss://h:1?ssl=false", ["`ssl` contradicts", "`rediss://` for TLS"]),
