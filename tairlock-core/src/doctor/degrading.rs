@@ -1,6 +1,6 @@
 //! The findings on [`Confirm::degrading`] without sentinels: whether it can degrade.
 
-use super::{Facts, Finding};
+use super::{Facts, Finding, remedy::set};
 use crate::{Confirm, proto::Census};
 
 const SUBJECT: &str = "replication";
@@ -11,23 +11,23 @@ pub(super) fn examine(
     census: Census,
     findings: &mut Vec<Finding>,
 ) {
-    let all = confirm.required();
     if let Census::Unknown(reason) = census {
         let (cause, remedy) = reason.explained();
         let reason =
             format!("`confirm` cannot degrade, so a dead replica stops all locks: {cause}");
         findings.push(Finding::warning(SUBJECT, reason, remedy));
     }
-    if let Some(minimum) = facts.min_replicas.filter(|minimum| *minimum > 0) {
-        let reason = format!(
-            "the server refuses all writes with fewer replicas than {minimum}, even if `confirm` \
-             degrades: `min-replicas-to-write` is {minimum}"
-        );
-        let finding = if minimum >= all.into() { Finding::warning } else { Finding::notice };
-        findings.push(finding(
-            SUBJECT,
-            reason,
-            "set `min-replicas-to-write 0` to go on without replicas",
-        ));
-    }
+    findings.extend(minimum(facts, confirm));
+}
+
+/// Reports a server that needs replicas, although the client would go on without them.
+pub(super) fn minimum(facts: &Facts, confirm: Confirm) -> Option<Finding> {
+    let minimum = facts.min_replicas.filter(|minimum| *minimum > 0)?;
+    let reason = format!(
+        "the server refuses all writes with fewer replicas than {minimum}, even if `confirm` \
+         degrades: `min-replicas-to-write` is {minimum}"
+    );
+    let finding =
+        if minimum >= confirm.required().into() { Finding::warning } else { Finding::notice };
+    Some(finding(SUBJECT, reason, set("`min-replicas-to-write 0`")))
 }

@@ -85,7 +85,9 @@ fn sound_deployment_is_reported_as_sound(driver: &dyn Driver) {
         assert!(report.is_sound(), "{report}");
         assert!(report.to_string().contains(": sound\n"), "{report}");
         assert_finding(&report, "replication", Severity::Notice, "a failover may promote");
-        for subject in ["features", "waiting", "splitting", "not examined"] {
+        assert_finding(&report, "not examined", Severity::Notice, "did not examine 1 replica");
+        assert_eq!(report.about("not examined").count(), 1, "{report}");
+        for subject in ["features", "waiting", "splitting"] {
             assert_eq!(report.about(subject).count(), 0, "{report}");
         }
         assert_empty(deployment.primary());

@@ -124,6 +124,7 @@ fn every_primary_of_a_cluster_is_checked_and_examined(driver: &dyn Driver) {
         send(node, "CONFIG SET maxmemory 0");
     }
     let (old, new) = cluster.failover(b"key").expect("a failover");
+    cluster.await_whole().expect("the old primary is a replica");
     let report = client.doctor().expect("a report");
     assert!(
         report.place.contains(&address(new)) && !report.place.contains(&address(old)),

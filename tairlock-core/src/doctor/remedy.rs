@@ -1,0 +1,17 @@
+//! The words of remedies that change a server.
+//!
+//! Each change is made twice. A restart undoes a command, and a file alone takes a restart, which
+//! erases a server without persistence. No change is replicated.
+
+/// Returns the remedy that applies `settings`, each of which stands in backticks.
+pub(super) fn set(settings: &str) -> String {
+    format!("set {settings} on each server, by `CONFIG SET` and in its configuration file")
+}
+
+/// Returns the remedy that adds ACL `rules`. A running client remembers what it was refused.
+pub(super) fn grant(rules: &str) -> String {
+    format!(
+        "grant the user `{rules}` on each server, by `ACL SETUSER` and in its ACL or \
+         configuration file; then restart the clients"
+    )
+}
