@@ -149,6 +149,12 @@ impl Server {
         self.child.id()
     }
 
+    /// Its configuration file, which it reads again at a restart. Its data lies beside that file.
+    #[must_use]
+    pub fn config_file(&self) -> PathBuf {
+        self.dir.path().join("server.conf")
+    }
+
     /// All that it printed, over all restarts.
     #[must_use]
     pub fn log(&self) -> String {

@@ -1,5 +1,6 @@
 //! Tests on clusters, sentinels and quorums: slots, failovers, faults, and the commands that are sent.
 
+mod advice;
 mod announced;
 mod cluster;
 mod confirm;
@@ -26,6 +27,7 @@ mod quorum;
 mod quorum_faults;
 mod quorum_releases;
 mod replaced_primary;
+mod replica_visits;
 mod replica_waits;
 mod resharding;
 mod round_trips;
@@ -95,6 +97,11 @@ fn in_cluster(driver: &dyn Driver, cluster: &Cluster) -> Box<dyn TestClient> {
 fn under(driver: &dyn Driver, sentinels: &Sentinels) -> Box<dyn TestClient> {
     let at = Endpoint::Sentinel(sentinels.name().to_owned(), sentinels.urls());
     client_of(driver, at).unwrap_or_else(|error| panic!("{error}"))
+}
+
+fn send<T: redis::FromRedisValue>(server: &Server, line: &str) -> T {
+    let words: Vec<_> = line.split_whitespace().collect();
+    redis::cmd(words[0]).arg(&words[1..]).query(&mut server.cli()).expect(line)
 }
 
 /// Takes a lock that is free, or will be.
