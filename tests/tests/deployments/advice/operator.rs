@@ -74,7 +74,7 @@ pub(super) fn follow(site: &mut Site, remedy: &str) {
         }
         let logged = server.log().len();
         let settings = settings(remedy, server);
-        let rules = rules(remedy);
+        let rules = if remedy.contains("grant the") { rules(remedy) } else { String::new() };
         assert!(!settings.is_empty() || !rules.is_empty(), "nothing to apply: {remedy}");
         for step in steps(remedy) {
             match step {
