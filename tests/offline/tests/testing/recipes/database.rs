@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Result, ensure};
 use tokio::sync::OwnedMutexGuard;
 
-use super::pass;
+use super::{ordinary::outside, pass};
 
 pub(super) const QUERY: Duration = Duration::from_millis(10);
 pub(super) const COMMIT: Duration = Duration::from_millis(400);
@@ -39,6 +39,7 @@ impl Database {
 
     pub(super) async fn begin(&self) -> Result<Transaction> {
         pass(QUERY).await;
+        outside::query().await?;
         Ok(Transaction { db: self.clone(), ..Transaction::default() })
     }
 }
@@ -95,6 +96,10 @@ impl Transaction {
     }
 
     pub(super) async fn commit(self) -> Result<()> {
+        outside::connect().await?.request(self.apply()).await?
+    }
+
+    async fn apply(self) -> Result<()> {
         let time = self.db.state().next_commit_takes.take().unwrap_or(COMMIT);
         let on_the_server = tokio::spawn(async move {
             let _until_committed = self.row_locks;

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 
 use super::{
     database::{COMMIT, Database, Transaction},
+    ordinary::meet_events,
     pass,
 };
 
@@ -89,4 +90,13 @@ async fn retry_of_a_commit_without_a_reply_deposits_nothing() -> Result<()> {
     deposit(db.clone(), 1, 1, 5).await?;
     assert_eq!(db.balance(1), 5);
     Ok(())
+}
+
+#[cfg_attr(feature = "large", test)]
+fn deposit_meets_the_ordinary_events() {
+    meet_events(&[], async |fleet| {
+        let db = Database::default();
+        fleet.serve(async |_, payment| deposit(db.clone(), 7, payment, 1).await).await;
+        fleet.record_sum(db.balance(7));
+    });
 }

@@ -1,9 +1,14 @@
-//! The README's advice to call `mark_unknown`, with a mail server that sends and then times out.
+//! The README's job, and its advice to call `mark_unknown` for a mail that can time out.
 
 use std::sync::Mutex;
 
 use anyhow::{Result, bail};
 use tairlock::{Error, run_once, testing::TestStore};
+
+use super::{
+    ordinary::{CRASHES, Harm, meet_events, outside},
+    printed::assert_attributes_printed,
+};
 
 static MAILS: Mutex<Vec<u64>> = Mutex::new(Vec::new());
 
@@ -34,4 +39,17 @@ async fn timeout_of_the_mail_server_sends_once() {
         store.run(send_without_mark(2)).await.unwrap_err();
     }
     assert_eq!(*MAILS.lock().unwrap(), [1, 2, 2]);
+}
+
+#[run_once(key = "export:{day}", keep = "7d", on_cancel = finish)]
+async fn export_orders(day: u64) -> Result<()> {
+    outside::send(day).await
+}
+
+#[cfg_attr(feature = "large", test)]
+fn export_meets_the_ordinary_events() {
+    meet_events(&[(CRASHES, Harm::Unknown, 1)], async |fleet| {
+        fleet.serve(async |_, day| export_orders(day).await).await;
+    });
+    assert_attributes_printed("README.md", "export_orders");
 }

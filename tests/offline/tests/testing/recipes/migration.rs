@@ -6,7 +6,7 @@ use tairlock::{
     testing::{TestStore, set_default},
 };
 
-use super::{database::Database, pass};
+use super::{database::Database, ordinary::meet_events, pass};
 use crate::secs;
 
 #[distributed_lock(key = "account:{id:raw}", wait = 0, on_cancel = finish, on_lost = finish)]
@@ -154,4 +154,17 @@ async fn key_that_is_never_deleted_admits_one_call_a_period() -> Result<()> {
         assert_eq!(warn().await?, expected);
     }
     Ok(())
+}
+
+#[cfg_attr(feature = "large", test)]
+fn migrated_deposit_meets_the_ordinary_events() {
+    meet_events(&[], async |fleet| {
+        // Without a wait, only one deposit of each burst gets the lock.
+        fleet.usual_jobs = 4;
+        let db = Database::default();
+        fleet
+            .serve(async |_, payment| bounded_deposit(db.clone(), ID.into(), payment, 1).await)
+            .await;
+        fleet.record_sum(db.balance(ID));
+    });
 }

@@ -65,6 +65,10 @@ impl Books {
         self.charges.iter().map(|charge| charge.cents).collect()
     }
 
+    pub(super) fn references(&self) -> impl Iterator<Item = &str> {
+        self.charges.iter().map(|charge| charge.reference.as_str())
+    }
+
     /// Returns `None` if no reply reaches the caller.
     fn receive(&mut self, reference: &str, cents: u64) -> Result<Option<Reply>> {
         if let Some((reply, booked)) = self.keys.get(reference)

@@ -471,3 +471,12 @@ async fn counter_of_the_alert_rules_is_zero_until_a_payment_is_overdue() {
         assert_eq!(overdue.count(), Some(count));
     }
 }
+
+#[cfg_attr(feature = "large", test)]
+fn payment_meets_the_ordinary_events() {
+    meet_events(LIMITS, async |fleet| {
+        let charges = pay_all(fleet).await;
+        let wallet = fleet.store.client().versioned::<u64>("{ada}:wallet");
+        assert_eq!(wallet.read().await.unwrap().unwrap().value, charges);
+    });
+}

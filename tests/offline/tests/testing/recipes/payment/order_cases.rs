@@ -78,3 +78,13 @@ async fn pending_order_alerts_until_a_person_returns_its_items() {
     assert!(take_errors().contains("a charge differs from its order"));
     assert_eq!(left_and_charges(&world).await.0, 5);
 }
+
+#[cfg_attr(feature = "large", test)]
+fn order_meets_the_ordinary_events() {
+    meet_events(LIMITS, async |fleet| {
+        let stock = fleet.store.client().versioned::<u64>("{mug}:stock");
+        stock.create(&1000).await.unwrap();
+        let charges = pay_all(fleet).await;
+        assert_eq!(stock.read().await.unwrap().unwrap().value, 1000 - 2 * charges);
+    });
+}

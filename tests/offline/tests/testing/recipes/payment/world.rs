@@ -15,7 +15,13 @@ use super::{
     clock::SystemTime,
     log::{take_alerts, take_errors},
 };
-use crate::{recipes::pass, secs};
+use crate::{
+    recipes::{
+        ordinary::{Event, Fleet, Harm, Instance, meet_events, outside},
+        pass,
+    },
+    secs,
+};
 
 const USER: &str = "eu:{ada}";
 const ID: &str = "urn:uuid:42%";
@@ -30,11 +36,15 @@ struct Bank(Provider);
 impl Bank {
     async fn charge(&self, request: &Request) -> Result<Outcome> {
         self.0.books().metadata = (request.terms.user.clone(), request.terms.id.clone());
-        let charged = self.0.charge(&request.reference, request.terms.cents).await?;
+        let provider = self.0.clone();
+        let Request { reference, terms, .. } = request.clone();
+        let charge = async move { provider.charge(&reference, terms.cents).await };
+        let charged = outside::connect().await?.request(charge).await??;
         Ok(charged.map_or(Outcome::Declined, |cents| Outcome::Charged { cents }))
     }
 
     async fn find_charge(&self, reference: &str) -> Result<Option<u64>> {
+        outside::connect().await?;
         Ok(self.0.search(reference).await)
     }
 }
@@ -174,3 +184,27 @@ impl Wallets {
         self.fulfil(&self.load(user, id).await?, outcome).await
     }
 }
+
+/// Lets each job pay one cent beside the sweep, and returns the number of charges.
+async fn pay_all(fleet: &Fleet) -> u64 {
+    let provider = Provider::default();
+    provider.books().honours_keys = HAS_KEYS;
+    let wallets = |client| Wallets { client, bank: Bank(provider.clone()) };
+    let load = fleet.deliver_all(async |client, job| {
+        wallets(client).top_up(terms("ada", &job.to_string(), 1, "visa")).await.map(drop)
+    });
+    let sweep_each_minute = async |instance: Instance| {
+        while timeout(secs(60), instance.sigterm()).await.is_err() {
+            _ = wallets(instance.client.clone()).sweep().await;
+        }
+    };
+    fleet.run_with_loop(load, sweep_each_minute).await;
+    for reference in provider.books().references() {
+        outside::record(reference.trim_start_matches("topup:ada:").parse().unwrap());
+    }
+    provider.books().amounts().iter().sum()
+}
+
+/// Without idempotency keys, a crash just before the call leaves a payment to a person.
+const LIMITS: &[(&[Event], Harm, usize)] =
+    if HAS_KEYS { &[] } else { &[(&[Event::CrashBeforeEffect], Harm::Unknown, 1)] };

@@ -17,7 +17,11 @@ impl Wallets {
         }
         let outcome = if request.age() < MAX_AGE && !attempt.is_rerun() {
             attempt.mark_unknown(); // From here on, no other run charges.
-            self.charge(&request).await?
+            let answer = self.charge(&request).await;
+            if answer.as_ref().is_err_and(is_refusal) {
+                attempt.clear_unknown(); // Nothing was sent, so the customer's retry may charge.
+            }
+            answer?
         } else {
             self.look_up(&request).await?
         };
