@@ -93,7 +93,7 @@ async fn start_scheduler(instance: Instance, term: Term, mut jobs: Vec<(u64, Ins
     pending().await
 }
 
-#[cfg_attr(feature = "large", test)]
+#[test]
 fn spawned_scheduler_meets_the_ordinary_events() {
     // The page says that nobody makes up for a job that fails, or that is due between two terms.
     let limits = [

@@ -87,7 +87,7 @@ impl Fleet {
             biased;
             () = self.play_event().then(|()| pending()) => {}
             () = load.then(|()| pass(secs(65))) => {}
-            _ = join_all(self.instances.iter().map(|slot| supervise(slot))) => {}
+            _ = join_all(self.instances.iter().map(supervise)) => {}
         }
     }
 
