@@ -30,6 +30,6 @@ async fn main() -> Result<(), Error> {
     let guard = client.lock("invoice:7").acquire().await?;
     println!("held: {}, certainly for another {:?}", guard.key(), guard.remaining());
     drop(guard); // releases in the background
-    client.close().await; // waits for that release: the program must not end before
+    client.close().await; // waits for that release
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod dependencies;
 mod documents;
 mod errors;
+mod examples;
 mod gate;
 mod layers;
 mod links;
