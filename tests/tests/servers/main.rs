@@ -28,6 +28,7 @@ mod listing;
 mod lost_replies;
 mod migration;
 mod moved_to_tair;
+mod moving;
 #[cfg(feature = "tokio")]
 mod not_acquired;
 mod outages;
