@@ -12,7 +12,7 @@ const PROBLEM_TYPE: &str =
     r#""type":"https://github.com/tairlock/tairlock/blob/main/docs/guide/handlers.md#"#;
 
 /// The pages that few users need. The built book has none of them.
-const BESIDE_THE_BOOK: [&str; 3] = ["docs/design/", "docs/benchmarks/", "docs/upgrading.md"];
+const BESIDE_THE_BOOK: [&str; 2] = ["docs/design/", "docs/benchmarks/"];
 
 /// The folder whose blocks of Rust form one project, which `tests/packages` builds and runs.
 const TUTORIAL: &str = "tutorial/";
