@@ -12,8 +12,8 @@ pub(super) fn examine(diagnosis: &Diagnosis, findings: &mut Vec<Finding>) {
             "{used} of {limit} connections are in use; after an outage, dead connections can \
              fill the server, and lock clients out for minutes"
         );
-        let remedy = "raise `maxclients` to more than twice the connections in use, by \
-                      `CONFIG SET` and in the configuration file";
+        let remedy = "raise `maxclients` to twice the connections in use, and set \
+                      `tcp-keepalive 15`, by `CONFIG SET` and in the configuration file";
         findings.push(Finding::notice("connections", reason, remedy));
     }
 }

@@ -130,7 +130,7 @@ fn unusable_address_names_cause_and_remedy() {
     const RAW: [&str; 2] = ["an `@` behind a `/`, `?` or `#`", "percent-encode"];
     const SEVERAL: [&str; 2] = ["it names several servers", "`cluster`, `sentinel` or `quorum`"];
     const NO_SCHEME: [&str; 2] = ["it has no scheme", FORM];
-    const STAY_OR_MOVE: [&str; 2] =
+    const EITHER_DATABASE: [&str; 2] =
         ["`redis://host/0` if programs", "`redis://host/3` if they obey"];
     for (url, [cause, remedy]) in [
         ("tair://h:1", ["the scheme `tair` is not supported", "redis, rediss"]),
@@ -167,9 +167,9 @@ fn unusable_address_names_cause_and_remedy() {
         ("redis://h:1/db3", ["invalid database number", FORM]),
         ("redis://h:1/s3cretpw", ["invalid database number", FORM]),
         ("redis://h:1/-1", ["invalid database number", FORM]),
-        ("redis://h:1?db=3", STAY_OR_MOVE),
-        ("redis://h:1/?db=3", STAY_OR_MOVE),
-        ("redis://h:1/?database=3", STAY_OR_MOVE),
+        ("redis://h:1?db=3", EITHER_DATABASE),
+        ("redis://h:1/?db=3", EITHER_DATABASE),
+        ("redis://h:1/?database=3", EITHER_DATABASE),
         ("redis://h:1/1?db=3", ["`redis://host/1` if programs", "`redis://host/3` if they obey"]),
         ("redis://h:1?DB=s3cretpw", ["the option `DB`", "`redis://host/N` if they obey"]),
         #[cfg(unix)]
@@ -213,7 +213,7 @@ fn unusable_address_names_cause_and_remedy() {
 fn prefix_in_a_url_must_be_that_of_the_client() {
     let url = "redis://h:1?keyPrefix=app:";
     assert_eq!(read_with(url, "app:"), Ok((place("redis://h:1"), None)));
-    assert!(read_with(url, "other:").unwrap_err().contains("pass its value to `prefix`"));
+    assert!(read_with(url, "other:").unwrap_err().contains("only `prefix` (`--prefix`) sets one"));
 }
 
 #[test]
