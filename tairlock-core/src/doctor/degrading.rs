@@ -21,7 +21,7 @@ pub(super) fn examine(
 }
 
 /// Reports a server that needs replicas, although the client would go on without them.
-pub(super) fn minimum(facts: &Facts, confirm: Confirm) -> Option<Finding> {
+fn minimum(facts: &Facts, confirm: Confirm) -> Option<Finding> {
     let minimum = facts.min_replicas.filter(|minimum| *minimum > 0)?;
     let reason = format!(
         "the server refuses all writes with fewer replicas than {minimum}, even if `confirm` \

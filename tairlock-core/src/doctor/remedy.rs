@@ -15,3 +15,12 @@ pub(super) fn grant(rules: &str) -> String {
          configuration file; then restart the clients"
     )
 }
+
+/// Returns the remedy that lets sentinels promote any replica. One with the priority 0 has not been
+/// examined, and may have that priority because it is unfit.
+pub(super) fn equal_priorities() -> String {
+    format!(
+        "check that each replica has the primary's persistence, users and modules; then {}",
+        set("`replica-priority 100`")
+    )
+}

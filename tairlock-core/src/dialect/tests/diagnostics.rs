@@ -160,3 +160,38 @@ fn notice_on_connections_ends_with_the_keepalive_that_it_advises() {
         assert_eq!(report.about("connections").count(), count, "{seconds}");
     }
 }
+
+#[test]
+fn lag_of_zero_switches_the_minimum_of_replicas_off() {
+    for (lag, minimum) in [("10", 2), ("0", 0)] {
+        let found = facts(&[
+            ("CONFIG GET min-replicas-to-write", word("name", &[bytes("2")])),
+            ("CONFIG GET min-replicas-max-lag", word("name", &[bytes(lag)])),
+        ]);
+        assert_eq!(found.min_replicas, Some(minimum));
+    }
+}
+
+/// Visits a replica that gives `reply` to the command `name`, and otherwise replies as its primary.
+fn visit(name: &str, reply: &Reply) -> Result<Diagnosis, BackendError> {
+    let reply = |it: &Command| if it.name() == name { reply.clone() } else { Reply::Nil };
+    let replies: Vec<_> = visit_batch(&key(), &Capabilities::default()).iter().map(reply).collect();
+    parse_visit(&replies, &vec![Reply::Nil; replies.len()], 0, Duration::ZERO)
+}
+
+#[test]
+fn replica_that_loads_a_copy_may_have_an_append_only_file() {
+    for (state, expected) in
+        [("loading:0", Some(false)), ("loading:1", None), ("master_sync_in_progress:1", None)]
+    {
+        let info = bytes(&format!("aof_enabled:0\r\n{state}\r\n"));
+        assert_eq!(visit("INFO", &info).unwrap().facts.append_only, expected, "{state}");
+    }
+}
+
+/// The remedy for a missing module deletes the replica's files.
+#[test]
+fn replica_without_scripts_lacks_a_setting_and_no_module() {
+    let refusal = visit("EVALSHA", &error("ERR unknown command 'EVALSHA'")).unwrap_err();
+    assert_eq!(refusal.kind(), BackendErrorKind::Config);
+}
