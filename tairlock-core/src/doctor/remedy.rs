@@ -20,7 +20,8 @@ pub(super) fn grant(rules: &str) -> String {
 /// examined, and may have that priority because it is unfit.
 pub(super) fn equal_priorities() -> String {
     format!(
-        "check that each replica has the primary's persistence, users and modules; then {}",
+        "check that each replica has the primary's persistence, users and modules; then {}. \
+         The sentinels notice that within 10 s",
         set("`replica-priority 100`")
     )
 }
