@@ -22,30 +22,36 @@ for_each_driver!(
 const PAGE: &str = include_str!("../../../docs/guide/moving.md");
 
 /// Sends the page's command that names the host of `role`, with the address of `peer` filled in.
-fn send_printed(server: &Server, role: &str, peer: &Server) {
+fn send_printed(server: &Server, role: &str, peer: &Server) -> RedisResult<()> {
     let placeholder = format!("{role}_HOST {role}_PORT");
     let printed = code_spans(PAGE).find(|code| code.contains(&placeholder)).expect("a command");
     let line = printed.replace(&placeholder, &format!("127.0.0.1 {}", peer.port()));
     let words: Vec<_> = line.split(' ').collect();
-    cmd(words[0]).arg(&words[1..]).exec(&mut server.cli()).expect(printed);
+    cmd(words[0]).arg(&words[1..]).exec(&mut server.cli())
+}
+
+fn has_state(server: &Server, state: &str) -> bool {
+    let info = cmd("INFO").arg("replication").query::<String>(&mut server.cli());
+    info.is_ok_and(|info| info.contains(state))
 }
 
 fn await_replication(server: &Server, state: &str) {
-    wait_until(state, || {
-        let info = cmd("INFO").arg("replication").query::<String>(&mut server.cli());
-        info.is_ok_and(|info| info.contains(state))
-    });
+    wait_until(state, || has_state(server, state));
 }
 
 fn attach(replica: &Server, primary: &Server) {
-    send_printed(replica, "OLD", primary);
+    send_printed(replica, "OLD", primary).expect("a replica");
     await_replication(replica, "master_link_status:up");
     await_replication(primary, "state=online");
 }
 
 fn fail_over(old: &Server, new: &Server) {
-    send_printed(old, "NEW", new);
-    await_replication(new, "role:master");
+    send_printed(old, "NEW", new).expect("a failover");
+    wait_until("the new server is the primary", || {
+        // The old server refuses the repetition, unless the last failover has timed out.
+        _ = send_printed(old, "NEW", new);
+        has_state(new, "role:master")
+    });
 }
 
 fn convert(server: &Server, key: &str) -> RedisResult<bool> {
