@@ -41,8 +41,7 @@ fn servers() -> Replicated {
 }
 
 pub(crate) fn send(server: &Server, line: &str) {
-    let words: Vec<_> = line.split(' ').collect();
-    redis::Cmd::new().arg(words).exec(&mut server.cli()).expect(line);
+    crate::send::<()>(server, line);
 }
 
 pub(crate) fn await_no_replica(primary: &Server) {

@@ -33,8 +33,7 @@ fn server() -> Server {
 }
 
 fn send(server: &Server, line: &str) -> redis::Value {
-    let words: Vec<_> = line.split(' ').collect();
-    redis::Cmd::new().arg(words).query(&mut server.cli()).expect(line)
+    crate::send(server, line)
 }
 
 fn server_that_refuses_writes_is_unhealthy(driver: &dyn Driver) {
