@@ -212,6 +212,16 @@ impl Scenario {
             || self.members > 1 && self.cost() * 200 > left
     }
 
+    /// Returns whether the calls that arrive behind a slow reply on the only connection are more
+    /// than the server executes in the rest of the timeout. `docs/design/overload.md` explains why
+    /// no concurrency limit fits then.
+    pub fn has_head_of_line_blocking(&self) -> bool {
+        let (slowest, left) = (self.latency.rare, self.timeout() - self.latency.rare);
+        // Without the millisecond, rounding would excuse the seeds in which both are equal.
+        let is_too_slow = self.capacity.is_some_and(|it| slowest > left.mul_f64(it) + ms(1));
+        is_too_slow && self.clients == 1 && !self.setup.is_pooled
+    }
+
     /// Returns whether the clients ask for a confirmation that they cannot get.
     pub fn confirms_behind_echo(&self) -> bool {
         self.front == Front::EchoingProxy && self.setup.is_confirmed()
