@@ -13,6 +13,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::thread;
+use std::time::Duration;
 
 use redis::{ConnectionAddr, IntoConnectionInfo as _, RedisConnectionInfo};
 use rustix::process::Signal;
@@ -260,9 +261,12 @@ impl Server {
         if !matches!(self.child.try_wait(), Ok(None)) {
             return;
         }
-        let ended = process::signal(self.pid(), signal)
-            .and_then(|()| process::wait(&mut self.child, HANG_TIMEOUT))
-            .expect("ending the server");
+        // Redis discards a SIGTERM while it writes its first AOF, as after a replica's full sync.
+        let ended = (0..HANG_TIMEOUT.as_secs()).any(|_| {
+            process::signal(self.pid(), signal)
+                .and_then(|()| process::wait(&mut self.child, Duration::from_secs(1)))
+                .expect("ending the server")
+        });
         assert!(ended, "the server is still there after {HANG_TIMEOUT:?}");
     }
 }

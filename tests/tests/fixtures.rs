@@ -50,6 +50,16 @@ fn redis_7_has_its_version_and_commands() -> Result<()> {
 }
 
 #[test]
+fn server_stops_although_it_is_writing_its_first_aof() -> Result<()> {
+    let mut server = Server::redis7().config(["rdb-key-save-delay", "5000000"]).start()?;
+    cmd("SET").arg("key").arg("value").exec(&mut server.cli())?;
+    cmd("CONFIG").arg("SET").arg("appendonly").arg("yes").exec(&mut server.cli())?;
+    server.restart()?;
+    assert!(server.log().contains("Background AOF rewrite finished"), "{}", server.log());
+    Ok(())
+}
+
+#[test]
 fn redis_8_has_its_version_and_commands() -> Result<()> {
     let server = Server::redis8().start()?;
     assert!(info(&server, "redis_version")?.starts_with("8."));
