@@ -197,3 +197,48 @@ fn timeout_of_a_late_retry_names_the_time_that_the_caller_has_waited() {
     };
     assert_eq!(error.to_string(), "no reply within 1s");
 }
+
+/// A frozen server executes the first attempt after its rollback, and more than a TTL late. The key
+/// outlasts the caller's wait, unless the caller releases it. Another holder still means "busy".
+#[test]
+fn own_key_that_a_frozen_server_stores_late_is_released() {
+    let ways = ["polls", "may queue", "begins in the queue"];
+    let cases = |way| [(way, 0, "me"), (way, 1, "me"), (way, 0, "other"), (way, 1, "other")];
+    for (way, lost_sweeps, holder) in ways.into_iter().flat_map(cases) {
+        let keys = if way == "polls" { Arc::default() } else { client(Some(channel())) };
+        if way == "begins in the queue" {
+            let mut earlier = caller(&keys, &request(3_000, 0), "earlier", at(0));
+            run(&mut earlier, at(0), |_| Ok(Response::Busy)).unwrap();
+        }
+        let mut machine = caller(&keys, &request(3_000, 10_000), "me", at(0));
+        let Step::Send { id, op: first, .. } = machine.poll(at(0)) else { panic!("an attempt") };
+        assert_eq!(matches!(first, Op::Enter(_)), way == "begins in the queue");
+        let (mut store, mut now, thaw) = (Store::new(), at(2_000), at(7_500));
+        assert!(work(&keys, &mut store, at(0), now).is_some(), "the token is withdrawn");
+        machine.handle(Event::Reply(id, Err(lost_reply())), now);
+        while now < thaw {
+            now = run(&mut machine, now, |_| Err(lost_reply())).unwrap_err();
+        }
+        let other = Op::Acquire { key: key(), token: token("other"), ttl: Ttl::DEFAULT };
+        assert_eq!(
+            store.apply(if holder == "me" { &first } else { &other }, thaw),
+            Ok(Response::Granted)
+        );
+        let mut losses = 0..lost_sweeps;
+        let outcome = loop {
+            let answer = |op: &Op| match op {
+                Op::ReleaseBatch(_) if losses.next().is_some() => Err(lost_reply()),
+                _ => store.apply(op, now),
+            };
+            match run(&mut machine, now, answer) {
+                Ok(outcome) => break outcome,
+                Err(until) => now = until,
+            }
+        };
+        match (holder, outcome) {
+            ("me", AcquireOutcome::Granted(facts)) => assert_ne!(facts.token, token("me")),
+            ("other", AcquireOutcome::TimedOut { .. }) => {}
+            wrong => panic!("{way}, lost sweeps: {lost_sweeps}: {wrong:?}"),
+        }
+    }
+}
