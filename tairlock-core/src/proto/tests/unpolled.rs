@@ -214,6 +214,7 @@ fn own_key_that_a_frozen_server_stores_late_is_released() {
         let Step::Send { id, op: first, .. } = machine.poll(at(0)) else { panic!("an attempt") };
         assert_eq!(matches!(first, Op::Enter(_)), way == "begins in the queue");
         let (mut store, mut now, thaw) = (Store::new(), at(2_000), at(7_500));
+        store.subscribe(channel());
         assert!(work(&keys, &mut store, at(0), now).is_some(), "the token is withdrawn");
         machine.handle(Event::Reply(id, Err(lost_reply())), now);
         while now < thaw {
