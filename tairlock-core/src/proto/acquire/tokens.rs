@@ -96,14 +96,15 @@ impl Tokens {
 
     /// Replaces a token that may keep the lock busy.
     ///
-    /// Its TTL cannot be counted from now. Otherwise: a frozen server stores the token more than a TTL later, and the caller
-    /// takes its own key for another holder's.
+    /// Its TTL cannot be counted from now. Otherwise: a frozen server stores the token more than
+    /// a TTL later, and the caller takes its own key for another holder's.
     pub(super) fn replace_blocking(&mut self) {
         self.own_key_until = Timestamp::NEVER;
         self.replace();
     }
 
-    /// Records that the lock is busy. If an abandoned token is the reason, its key is stored already, and expires by `key_ends`.
+    /// Records that the lock is busy. If an abandoned token is the reason, its key is stored
+    /// already, and expires by `key_ends`.
     pub(super) fn record_busy(&mut self, key_ends: Timestamp) {
         self.own_key_until = self.own_key_until.min(key_ends);
     }
