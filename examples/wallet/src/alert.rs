@@ -37,7 +37,10 @@ impl Wallets {
 /// A shutdown or a failing server says nothing about a payment, and the server has its own alert.
 fn is_outage(error: &Error) -> bool {
     match error {
-        Error::Backend { error, .. } => error.kind() != BackendErrorKind::WrongType,
+        Error::Backend { error, .. } => match error.kind() {
+            BackendErrorKind::OutOfMemory | BackendErrorKind::Server => true,
+            _ => error.is_transient(),
+        },
         Error::Closed | Error::MaybeCommitted { .. } => true,
         _ => error.is_transient(),
     }

@@ -215,6 +215,18 @@ async fn sweep_alerts_on_a_reservation_that_it_cannot_pay() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn sweep_alerts_on_a_request_that_the_acl_denies() {
+    let world = World::new(4, json!({})).await;
+    world.store("request:7:mug", json!({ "quantity": 1, "placed": now() })).await;
+    world.interrupt_payment(7).await;
+    let rule = ("SETUSER", "default", "resetkeys", "~[^r]*");
+    redis::cmd("ACL").arg(rule).exec(&mut world.server.cli()).expect("ACL");
+    let shop = world.deploy(Framework::Axum, &[]);
+    with_timeout(async { while overdue(&shop).await < Some(1) {} }).await;
+    assert!(world.statement.requests().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn sweep_does_not_wait_for_a_payment_that_hangs() {
     let world = World::new(3, json!({})).await;
     for order in 1..=3 {

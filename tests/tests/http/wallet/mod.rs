@@ -103,6 +103,19 @@ async fn request_of_the_wrong_type_raises_the_alert() {
     assert_eq!(instance.overdue().await, Some(1));
 }
 
+/// No other alert fires, because the server is healthy and permits all other keys.
+#[tokio::test(flavor = "multi_thread")]
+async fn request_that_the_acl_denies_raises_the_alert() {
+    let site = Site::start(Server::redis7);
+    let instance = site.instance();
+    let payment = site.begin_slow_payment(&instance).await;
+    let rule = ("SETUSER", "default", "resetkeys", "~[^r]*");
+    cmd("ACL").arg(rule).exec(&mut site.primary().cli()).expect("ACL");
+    site.resume_bank();
+    assert_eq!(payment.await.expect("no panic"), Some(503));
+    assert_eq!(instance.overdue().await, Some(1));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn refusals_have_their_status_and_their_reason() {
     let instance = Instance::start(&[]);
