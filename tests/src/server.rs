@@ -13,7 +13,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use redis::{ConnectionAddr, IntoConnectionInfo as _, RedisConnectionInfo};
 use rustix::process::Signal;
@@ -176,14 +176,24 @@ impl Server {
         let open = || {
             let info = ConnectionAddr::Tcp("127.0.0.1".into(), self.port())
                 .into_connection_info()?
-                .set_redis_settings(settings);
+                .set_redis_settings(settings.clone());
             let connection =
                 redis::Client::open(info)?.get_connection_with_timeout(HANG_TIMEOUT)?;
             // A paused server must fail the test, not hang it.
             connection.set_read_timeout(Some(HANG_TIMEOUT))?;
             Ok::<_, redis::RedisError>(connection)
         };
-        open().unwrap_or_else(|error| panic!("connecting to the server: {error}"))
+        let began = Instant::now();
+        loop {
+            let error = match open() {
+                Ok(connection) => return connection,
+                Err(error) => error,
+            };
+            // A sentinel that changes a server's role closes all its connections, including one that is just logging in.
+            let was_closed = error.is_connection_dropped() && !error.is_connection_refusal();
+            let may_reconnect = was_closed && began.elapsed() < HANG_TIMEOUT;
+            assert!(may_reconnect, "connecting to the server: {error}");
+        }
     }
 
     /// Empties all its databases.

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -188,6 +189,29 @@ fn paused_server_replies_after_resume() -> Result<()> {
     assert!(cmd("PING").exec(&mut connection).unwrap_err().is_timeout());
     server.resume();
     cmd("PING").exec(&mut server.cli())?;
+    Ok(())
+}
+
+#[test]
+fn connection_that_is_closed_during_its_login_is_opened_again() -> Result<()> {
+    let server = Server::redis7().password("secret").start()?;
+    let mut operator = server.cli();
+    let kill = cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).take();
+    let mut needs_two = || {
+        thread::scope(|scope| {
+            let caller = scope.spawn(|| server.cli());
+            let mut closed = 0;
+            while closed < 2 && !caller.is_finished() {
+                closed += kill.query::<u32>(&mut operator).expect("CLIENT KILL");
+            }
+            drop(caller.join().expect("a connection"));
+            // The connection of this call must not count for the next one.
+            kill.exec(&mut operator).expect("CLIENT KILL");
+            closed == 2
+        })
+    };
+    // On one core, few kills fall within a login.
+    wait_until("one call has needed two connections", || (0..100).any(|_| needs_two()));
     Ok(())
 }
 
