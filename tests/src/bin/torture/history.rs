@@ -61,6 +61,8 @@ pub(crate) enum Event {
     Fault { kind: String, detail: String },
     /// The servers may have lost a key, or all of them, since then. Confirmed locks survive that if `replicas_have_it`.
     DataLoss { since: Nanos, key: Option<String>, replicas_have_it: bool },
+    /// A cluster has paused a primary's writes since then, and has promoted its replica.
+    WritesPaused { since: Nanos },
     /// The servers of the round are a quorum.
     Quorum,
     /// A thread panicked.

@@ -61,6 +61,8 @@ pub(crate) struct History {
     pub(crate) calls: Vec<Call>,
     pub(crate) grants: Vec<Grant>,
     pub(crate) losses: Vec<DataLoss>,
+    /// The times in which a cluster paused a primary's writes for a planned failover.
+    pub(crate) write_pauses: Vec<(Nanos, Nanos)>,
     /// The times in which a process did not run.
     pub(crate) stalls: HashMap<String, Vec<(Nanos, Nanos)>>,
     /// The times that threads have waited for a core, each with the time of its record.
@@ -171,6 +173,7 @@ impl Part {
             Event::DataLoss { since, key, replicas_have_it } => {
                 history.losses.push(DataLoss { since, until: at, key, replicas_have_it });
             }
+            Event::WritesPaused { since } => history.write_pauses.push((since, at)),
             Event::Quorum => history.is_quorum = true,
             Event::Panic(text) => history.panics.push(format!("{}: {text}", self.process)),
         }

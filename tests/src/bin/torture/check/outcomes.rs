@@ -74,6 +74,16 @@ fn unserved(call: &Call) -> Option<Violation> {
     (is_last && is_unserved).then(|| Violation::new("every waiter is served", text()))
 }
 
+/// Returns the time by which a key has expired that a call may have left when it `ended`.
+fn leftover_expiry(history: &History, ended: Nanos) -> Nanos {
+    // Commands may still be under way for as long as a message can be late, and set the key for a TTL.
+    let expiry = ended + span(MAX_TTL) * 3;
+    // The primary grants the lock and is paused, so it neither releases nor expires the key. Its replica lags, and receives the
+    // grant just before its promotion. Redis 6.2 replicates a relative TTL, which begins only then.
+    let pauses = history.write_pauses.iter().filter(|(since, _)| *since < expiry);
+    pauses.map(|(_, promoted)| promoted + span(MAX_TTL)).fold(expiry, Nanos::max)
+}
+
 /// A lock that only one caller uses is free, unless an earlier call of that caller ended without a clear outcome.
 fn busy_without_a_holder(history: &History) -> Vec<Violation> {
     let mut own: Vec<&Call> =
@@ -84,12 +94,11 @@ fn busy_without_a_holder(history: &History) -> Vec<Violation> {
     for call in own {
         let Some((returned, outcome)) = &call.returned else {
             // It panicked. Its process lives, because a process that was killed has another key.
-            busy_until.insert(&call.key, call.began + call.limit + span(MAX_TTL) * 3);
+            busy_until.insert(&call.key, leftover_expiry(history, call.began + call.limit));
             continue;
         };
         let before = busy_until.get(call.key.as_str()).copied().unwrap_or_default();
-        // Commands may still be under way for as long as a message can be late, and set the key for a TTL.
-        let unclear = returned + span(MAX_TTL) * 3;
+        let unclear = leftover_expiry(history, *returned);
         // A replica that was promoted may not know of the release.
         let failed_over = history.may_have_lost(
             &call.key,

@@ -214,6 +214,26 @@ fn free_lock_that_is_reported_as_busy_is_found() {
 }
 
 #[test]
+fn only_a_key_that_was_left_may_outlast_a_planned_failover_and_only_by_a_ttl() {
+    let calls = |released: &str, busy_at| {
+        let released = Outcome::Released(released.into());
+        let mut calls = Vec::from(call(1, "own:0", LOCK, 10, 10, granted(11, 1)));
+        calls.extend(call(2, "own:0", Action::Release, 10, 10, released));
+        calls.extend(call(3, "own:0", LOCK, busy_at, busy_at, Outcome::Busy));
+        calls
+    };
+    let paused = |since: u64| {
+        let event = Event::WritesPaused { since: since * SECOND };
+        vec![Record { at: 18 * SECOND, call: 0, event }]
+    };
+    assert!(broken([calls("Unknown", 19), paused(10)]).is_empty());
+    assert_eq!(broken([calls("Unknown", 19)]), ["true outcomes"]);
+    assert_eq!(broken([calls("Unknown", 20), paused(10)]), ["true outcomes"], "a TTL has passed");
+    assert_eq!(broken([calls("Unknown", 19), paused(15)]), ["true outcomes"], "it had expired");
+    assert_eq!(broken([calls("Released", 19), paused(10)]), ["true outcomes"], "no write is lost");
+}
+
+#[test]
 fn caller_that_is_not_served_after_the_faults_is_found() {
     let mut calls = Vec::from(call(1, "lock:0", LOCK, 10, 45, Outcome::Busy));
     if let Event::Begins { limit, .. } = &mut calls[0].event {

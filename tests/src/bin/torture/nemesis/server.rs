@@ -7,7 +7,7 @@ use tairlock_tests::deployment::Error;
 
 use super::{Nemesis, Repair};
 use crate::{
-    history::{now, span},
+    history::{Event, now, span},
     plan::Deployment,
     servers::{PASSWORDS, USER},
     worker::SHARED_KEYS,
@@ -116,6 +116,8 @@ impl Nemesis {
             // What a client writes to the old primary from here on is lost too, and nothing excuses that.
             thread::park_timeout(FOLLOW_TIME / 2);
             self.servers.demote_replaced()?;
+        } else {
+            self.journal.record(0, Event::WritesPaused { since });
         }
         // This promotion is accounted for. A further one would be no planned one.
         self.promotions.0 += 1;
