@@ -189,7 +189,8 @@ impl Server {
                 Ok(connection) => return connection,
                 Err(error) => error,
             };
-            // A sentinel that changes a server's role closes all its connections, including one that is just logging in.
+            // A sentinel that changes a server's role closes all its connections, including one
+            // that is just logging in.
             let was_closed = error.is_connection_dropped() && !error.is_connection_refusal();
             let may_reconnect = was_closed && began.elapsed() < HANG_TIMEOUT;
             assert!(may_reconnect, "connecting to the server: {error}");

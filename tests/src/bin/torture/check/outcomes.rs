@@ -76,10 +76,12 @@ fn unserved(call: &Call) -> Option<Violation> {
 
 /// Returns the time by which a key has expired that a call may have left when it `ended`.
 fn leftover_expiry(history: &History, ended: Nanos) -> Nanos {
-    // Commands may still be under way for as long as a message can be late, and set the key for a TTL.
+    // Commands may still be under way for as long as a message can be late, and set the key for
+    // a TTL.
     let expiry = ended + span(MAX_TTL) * 3;
-    // The primary grants the lock and is paused, so it neither releases nor expires the key. Its replica lags, and receives the
-    // grant just before its promotion. Redis 6.2 replicates a relative TTL, which begins only then.
+    // The primary grants the lock and is paused, so it neither releases nor expires the key. Its
+    // replica lags, and receives the grant just before its promotion. Redis 6.2 replicates a
+    // relative TTL, which begins only then.
     let pauses = history.write_pauses.iter().filter(|(since, _)| *since < expiry);
     pauses.map(|(_, promoted)| promoted + span(MAX_TTL)).fold(expiry, Nanos::max)
 }
