@@ -10,6 +10,8 @@ use super::contained::contained;
 /// The unit of a metric.
 #[derive(Clone, Copy)]
 pub(super) enum Unit {
+    /// For gauges. With `Count`, OpenTelemetry and Prometheus would append `_ratio` to the name.
+    None,
     Count,
     Seconds,
 }
@@ -53,10 +55,11 @@ macro_rules! kind {
         pub(super) fn $describe(metric: &'static str, unit: Unit, text: &'static str) {
             $(#[cfg(feature = $feature)] {
                 let unit = match unit {
-                    Unit::Count => ::$krate::Unit::Count,
-                    Unit::Seconds => ::$krate::Unit::Seconds,
+                    Unit::None => None,
+                    Unit::Count => Some(::$krate::Unit::Count),
+                    Unit::Seconds => Some(::$krate::Unit::Seconds),
                 };
-                contained(|| ::$krate::$describe!(metric, unit, text));
+                contained(|| ::$krate::with_recorder(|it| it.$describe(metric.into(), unit, text.into())));
             })*
         }
     };

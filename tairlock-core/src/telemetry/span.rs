@@ -32,20 +32,28 @@ impl ContainedSpan {
         SpanGuard(self, PhantomData)
     }
 
-    /// Emits `event` to the span's subscriber. On the lease manager's thread, the default
-    /// subscriber may be another one.
+    /// Emits `event` to the span's subscriber.
     pub(super) fn tell(&self, event: impl Fn()) {
         match self.0 {
-            Some(_) => self.call(|dispatch, _| dispatcher::with_default(dispatch, event)),
+            Some(_) => self.call(|_, _| event()),
             None => event(),
         }
     }
 
     fn call(&self, method: impl FnOnce(&Dispatch, &Id)) {
         if let Some(span) = &self.0 {
-            contained(|| span.with_subscriber(|(id, dispatch)| method(dispatch, id)));
+            span.with_subscriber(|(id, dispatch)| as_default(dispatch, || method(dispatch, id)));
         }
     }
+}
+
+/// Runs `call` while the span's own subscriber is the default of this thread.
+///
+/// The registry of `tracing-subscriber` closes a span that is left, and the parent of a span that
+/// ends, through the default subscriber. On the lease manager's thread or in a spawned task, that
+/// may be another subscriber, which would close a span of its own with the same ID.
+fn as_default(dispatch: &Dispatch, call: impl FnOnce()) {
+    contained(|| dispatcher::with_default(dispatch, call));
 }
 
 impl Clone for ContainedSpan {
@@ -56,8 +64,10 @@ impl Clone for ContainedSpan {
 
 impl Drop for ContainedSpan {
     fn drop(&mut self) {
-        if let Some(span) = self.0.take() {
-            contained(|| drop(span));
+        if let Some(span) = self.0.take()
+            && let Some(dispatch) = span.with_subscriber(|(_, dispatch)| dispatch.clone())
+        {
+            as_default(&dispatch, || drop(span));
         }
     }
 }

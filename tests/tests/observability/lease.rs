@@ -10,10 +10,12 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt as _;
 use metrics::{
     Counter, Gauge, GaugeFn, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };
 use tairlock::{Confirm, Error, LossReason};
+use tairlock_core::telemetry::CallerSpan;
 use tairlock_tests::{
     Proxy, Server,
     deployment::Replicated,
@@ -23,10 +25,11 @@ use tairlock_tests::{
     real_time::wait_until,
     test_server::TestServer,
 };
-use tracing::{Event, Level, Subscriber};
+use tracing::{Event, Id, Level, Subscriber};
 use tracing_subscriber::{
     Layer, Registry,
     layer::{Context, SubscriberExt as _},
+    registry::LookupSpan,
 };
 
 use crate::{
@@ -46,6 +49,7 @@ for_each_driver!(
     loss_found_by_release_is_logged,
     lost_release_reply_is_not_a_lost_lease,
     worker_events_reach_the_callers_subscriber,
+    spans_close_in_the_callers_subscriber,
     subscriber_may_drop_guards_and_panic,
     recorder_that_panics_keeps_no_lock,
 );
@@ -209,6 +213,32 @@ fn worker_events_reach_the_callers_subscriber(driver: &dyn Driver) {
         "only the caller's subscriber gets it"
     );
     drop(guard);
+}
+
+/// Counts the spans called `request` that have closed.
+struct ClosedRequests(Arc<AtomicUsize>);
+
+impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for ClosedRequests {
+    fn on_close(&self, id: Id, context: Context<'_, S>) {
+        let is_request = context.span(&id).is_some_and(|span| span.name() == "request");
+        self.0.fetch_add(usize::from(is_request), Ordering::Relaxed);
+    }
+}
+
+/// The request's span stayed open, and the global subscriber closed a span with the same ID.
+fn spans_close_in_the_callers_subscriber(driver: &dyn Driver) {
+    let client = client(driver, &TestServer::memory());
+    let closed = Arc::new(AtomicUsize::new(0));
+    let subscriber = Registry::default().with(ClosedRequests(Arc::clone(&closed)));
+    let (guard, task) = tracing::subscriber::with_default(subscriber, || {
+        let request = || tracing::info_span!("request");
+        let guard = request().in_scope(|| take(&*client, &options(name(driver, "closing"))));
+        (guard, request().in_scope(|| CallerSpan::current().instrument(async {})))
+    });
+    // Work that outlives its caller enters and leaves the span under another subscriber.
+    assert_eq!((task.now_or_never(), closed.load(Ordering::Relaxed)), (Some(()), 1));
+    drop(guard);
+    wait_until("both requests have closed", || closed.load(Ordering::Relaxed) == 2);
 }
 
 /// Drops a guard at the first warning, and panics at each.

@@ -100,8 +100,8 @@ impl Recorder for Faulty {
         Counter::from_arc(self.register())
     }
 
-    fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {
-        self.call("describe");
+    fn describe_gauge(&self, _: KeyName, unit: Option<Unit>, _: SharedString) {
+        self.call(if unit.is_some() { "gauge with a unit" } else { "describe" });
     }
 
     fn register_gauge(&self, _: &Key, _: &metrics::Metadata<'_>) -> Gauge {
@@ -240,4 +240,14 @@ fn blocking_calls_end_as_usual() {
         assert_eq!(client.once("job").run(|_| Ok::<_, Error>(7)).unwrap(), 7);
         assert_eq!(job(&client).unwrap(), Some(7));
     });
+}
+
+/// OpenTelemetry and Prometheus would append `_ratio` to its name, so that its alert never fires.
+#[test]
+fn no_gauge_has_a_unit() {
+    let has_panicked = Arc::default();
+    let recorder =
+        Faulty { method: "gauge with a unit", has_panicked, first_span: OnceLock::new() };
+    metrics::with_local_recorder(&recorder, tairlock_core::telemetry::describe);
+    assert!(!recorder.has_panicked.load(Relaxed));
 }
