@@ -234,10 +234,12 @@ async fn busy_lock_and_dead_server_are_rejected() {
 
 /// The response blamed the configuration of the service.
 #[tokio::test]
-async fn transfer_to_the_same_account_is_a_bad_request() {
+async fn repeated_value_and_empty_list_are_bad_requests() {
     let account = Client::in_memory().versioned::<i64>("account").default(0);
     let both = tairlock::Values::new((&account, &account));
     let error = both.update(|_| Ok::<_, Error>(())).await.expect_err("one key twice");
     let problem = Problem::from_error(&error);
     assert_eq!((problem.status.as_u16(), problem.kind), (400, "bad-key"));
+    let error = Client::in_memory().lock_all([""; 0]).acquire().await.expect_err("no key");
+    assert_eq!(Problem::from_error(&error), problem);
 }

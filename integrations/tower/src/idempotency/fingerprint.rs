@@ -247,7 +247,7 @@ pub(super) fn former_keys(key: &str) -> Vec<String> {
     keys
 }
 
-/// Returns the key of a header's value: a string of RFC 8941, whose parameters are ignored, or bare characters.
+/// Returns the key of a header's value: a string of RFC 9651, whose parameters are ignored, or bare characters.
 ///
 /// The draft prescribes the string, and many clients omit its quotes.
 pub(super) fn parse_key(value: &[u8]) -> Result<String, Rejection> {
@@ -255,7 +255,7 @@ pub(super) fn parse_key(value: &[u8]) -> Result<String, Rejection> {
     let key = if value.first() == Some(&b'"') {
         match Parser::new(value).parse::<Item>() {
             Ok(Item { bare_item: BareItem::String(key), .. }) => key.as_str().to_owned(),
-            _ => return Err(Rejection::IdempotencyKeyInvalid("it is no string of RFC 8941")),
+            _ => return Err(Rejection::IdempotencyKeyInvalid("it is no string of RFC 9651")),
         }
     } else if value.iter().all(|&byte| byte.is_ascii_graphic() && byte != b'"') {
         String::from_utf8_lossy(value).into_owned()
