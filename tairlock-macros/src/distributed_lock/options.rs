@@ -27,7 +27,7 @@ option_table! {
     "max_hold"  max_hold:  MaxHold,       "max_hold = \"5m\"",                     ["max_time", "limit", "at_most", "lock_at_most_for"];
     "min_hold"  min_hold:  MinHold,       "min_hold = \"30s\"",                    ["min_time", "at_least", "lock_at_least_for"];
     "fence"     fence:     Flag,          "fence = true",                          ["fencing", "fencing_token"];
-    "confirm"   confirm:   ConfirmOption, "confirm = Confirm::replicas(1)",        ["replicas", "sync", "replicated", "durable", "wait_replicas"];
+    "confirm"   confirm:   ConfirmOption, "confirm = Confirm::connected_of(2)",        ["replicas", "sync", "replicated", "durable", "wait_replicas"];
     "fair"      fair:      Flag,          "fair = false",                          ["fairness", "queue", "fifo"];
     "poll_interval" poll_interval: PollInterval, "poll_interval = \"100ms\"",      ["poll", "interval", "retry_delay", "retry_interval", "sleep"];
     "reentrant" reentrant: Flag,          "reentrant = true",                      ["recursive", "nested", "reentry"];

@@ -136,7 +136,7 @@ impl OptionValue for ConfirmOption {
         let expr: Expr = input.parse()?;
         if let Expr::Lit(lit) = &expr {
             let message = "`confirm` is an expression of type `Confirm`, as in \
-                           `confirm = Confirm::replicas(1)`";
+                           `confirm = Confirm::connected_of(2)`";
             return Err(Error::new_spanned(lit, message));
         }
         Ok(Self(expr))

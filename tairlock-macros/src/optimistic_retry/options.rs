@@ -26,7 +26,7 @@ option_table! {
     "timeout" | "within" timeout: Timeout,    "timeout = \"2s\"",                 ["deadline", "wait", "max_elapsed", "budget", "max_wait"];
     "expire"       expire:       Expire,      "expire = \"1h\"",                  ["ttl", "expiry", "expires", "lifetime", "px", "ex"];
     "default"      default:      Default,     "default = Stock::default()",       ["init", "initial", "or", "or_insert", "or_default", "absent"];
-    "confirm"      confirm:      ConfirmOption, "confirm = Confirm::replicas(1)", ["replicas", "sync", "replicated", "durable", "wait_replicas"];
+    "confirm"      confirm:      ConfirmOption, "confirm = Confirm::connected_of(2)", ["replicas", "sync", "replicated", "durable", "wait_replicas"];
     "codec"        codec:        Codec,       "codec = text",                     ["format", "encoding", "serde", "encode"];
     "name"         name:         Name,        "name = \"reservation\"",           ["label", "span", "metric"];
     "using"        using:        Using,       "using = self.client",              ["client", "with", "on", "pool", "connection"];

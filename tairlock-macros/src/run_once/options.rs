@@ -28,7 +28,7 @@ option_table! {
     "rerun_unknown" rerun_unknown: Flag, "rerun_unknown = true", ["rerun", "retry", "on_unknown", "on_incomplete"];
     "rerun_unknown_after" rerun_unknown_after: RerunAge, "rerun_unknown_after = \"10m\"", ["rerun_after", "retry_after", "min_age"];
     "fingerprint" fingerprint: Key, "fingerprint = \"{cents}:{currency}\"", ["hash", "digest", "arguments", "args", "payload"];
-    "confirm" confirm: ConfirmOption, "confirm = Confirm::replicas(1)", ["replicas", "replicated", "durable"];
+    "confirm" confirm: ConfirmOption, "confirm = Confirm::connected_of(2)", ["replicas", "replicated", "durable"];
     "max_hold" max_hold: MaxHold, "max_hold = \"5m\"",           ["max_time", "limit", "at_most"];
     "on_cancel" on_cancel: OnCancel, "on_cancel = finish",       ["on_drop", "cancel", "spawn", "detach"];
     "or_else" or_else: OrElse,  "or_else = |error| Err(503)",    ["on_error", "fallback", "otherwise"];

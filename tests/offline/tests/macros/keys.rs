@@ -80,6 +80,13 @@ async fn key_takes_expressions_bytes_and_braces() {
     async fn braces(id: u8) -> LockResult<Vec<u8>> {
         Ok(lease.key().as_bytes().to_vec())
     }
+    // This follows the compiler's advice for a deployed key.
+    const PREFIX: &str = "jobs:lock:";
+    #[distributed_lock(key = "{PREFIX:raw}{id:raw}", lease = lease, using = client())]
+    async fn deployed(id: &str) -> LockResult<Vec<u8>> {
+        Ok(lease.key().as_bytes().to_vec())
+    }
+    assert_eq!(deployed("a:7%").await.unwrap(), b"jobs:lock:a:7%");
     assert_eq!(constant().await.unwrap(), b"k:const");
     assert_eq!(bytes().await.unwrap(), b"k:\xff\x00");
     assert_eq!(array(b'x').await.unwrap(), b"kx");
