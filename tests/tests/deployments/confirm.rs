@@ -44,6 +44,8 @@ fn each_nodes_replicas_confirm(driver: &dyn Driver) {
     let other = format!("{{{}}}:other", keys[0]);
     let error = client.acquire(&LockOptions::new(&other)).map(drop).expect_err("no replica");
     assert!(matches!(error, Error::NotReplicated { acked: 0, required: 1, .. }), "{error}");
+    // The error cannot know whether the server has accepted the release.
+    assert!(error.to_string().contains("was not acquired: 0 of 1 replicas"), "{error}");
     let there: bool =
         cluster.query(other.as_bytes(), redis::cmd("EXISTS").arg(&other)).expect("EXISTS");
     assert!(!there, "it was released");

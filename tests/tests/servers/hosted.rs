@@ -233,6 +233,7 @@ fn nil_for_a_busy_key_is_no_grant(driver: &dyn Driver) {
 }
 
 fn no_lock_is_granted_while_scripts_are_off(driver: &dyn Driver) {
+    const GARNET: &str = "Garnet: both `--lua` and `--lua-transaction-mode`";
     let hosted = Hosted::start(Server::redis7(), Profile::ScriptsOff);
     let client = client_at(driver, hosted.url());
     for error in [
@@ -241,8 +242,10 @@ fn no_lock_is_granted_while_scripts_are_off(driver: &dyn Driver) {
         increment(&*client.value(&ValueOptions::new("v"))).expect_err("no scripts"),
     ] {
         assert_eq!(kind(&error), Some(BackendErrorKind::Unsupported), "{error}");
-        assert!(error.to_string().contains("switch scripts on"), "{error}");
+        assert!(error.to_string().contains(GARNET), "{error}");
     }
+    let report = client.doctor().expect("a report").to_string();
+    assert!(report.split_whitespace().any(|it| it.contains("--lua-transaction-mode")), "{report}");
     assert!(client.inspect(b"k").expect("inspect").is_none(), "nothing was granted");
 }
 
