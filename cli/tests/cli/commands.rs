@@ -55,7 +55,8 @@ fn check_on(target: &str) {
     let others = ["x:1", "x:2", "x:3", "x:4", "x:5"];
     for key in others {
         let run = cli.output(&["run", key, "--min-hold", "60s", "--", "true"]);
-        assert_eq!(run.code, Some(0), "{run:?}");
+        // Cron would mail a warning about `confirm`.
+        assert_eq!((run.code, run.stderr.as_str()), (Some(0), ""), "{run:?}");
     }
     let listed = cli.output(&["--prefix", "x:", "ls", "[1-5]", "--json"]).json();
     let mut keys: Vec<_> = listed.iter().filter_map(|record| record["key"].as_str()).collect();

@@ -24,7 +24,7 @@ pub(super) fn field_of<'a>(info: &'a str, name: &str) -> Option<&'a str> {
 
 /// Returns whether `info` is that of a primary which tells nothing of its replication, as on
 /// Alibaba Cloud and Azure.
-fn hides_replication(info: &str) -> bool {
+pub(super) fn hides_replication(info: &str) -> bool {
     let tells = |name| field_of(info, name).is_some();
     field_of(info, "role") == Some("master")
         && !["connected_slaves", "slave0", "master_replid"].into_iter().any(tells)

@@ -174,8 +174,9 @@ impl ClientBuilder {
     /// promoted replica does not know your lock, and grants it to a second holder. With `confirm`,
     /// an acquire or a renewal counts only after the replicas have acknowledged it.
     ///
-    /// Choose the value by your deployment. The number in each value is the number of replicas that
-    /// one primary has. [`Client::doctor`] reports the value that fits your servers.
+    /// Choose the value by your deployment. **The number must count all replicas of a primary**,
+    /// or a failover can promote a replica that lacks the lock. [`Client::doctor`] reports the
+    /// value that fits your servers.
     ///
     /// | Deployment | In code | As `TAIRLOCK_CONFIRM` |
     /// |---|---|---|
@@ -191,11 +192,15 @@ impl ClientBuilder {
     /// use tairlock_sync::{Client, Confirm};
     ///
     /// # fn main() -> Result<(), tairlock_sync::Error> {
-    /// let builder = Client::builder().env().confirm(Confirm::replicas(1));
+    /// let builder = Client::builder().env().confirm(Confirm::connected_of(2));
     /// let client = builder.confirm_writes(true).build()?;
-    /// let guard = client.lock("lock:prices").acquire()?; // The replica has the lock too.
+    /// let guard = client.lock("lock:prices").acquire()?; // The replicas have the lock too.
     /// # Ok(()) }
     /// ```
+    ///
+    /// The client logs a warning if it finds more replicas than the number counts. Under sentinels,
+    /// or in a cluster with replicas, it also warns once of a lock for which nobody has chosen
+    /// `confirm`. Pass [`Confirm::none()`](Confirm::none) to accept that risk.
     ///
     /// The setting also covers the records of `once` and of idempotent requests, and the values
     /// that their bodies write through this client. To confirm all other writes of values too, set

@@ -7,6 +7,7 @@ use tairlock_tests::{
     HANG_TIMEOUT, Server,
     deployment::{Cluster, Replicated, Sentinels, await_acks},
     real_time::wait_until,
+    tair_instance::{Architecture, TairInstance},
 };
 
 use crate::{
@@ -25,6 +26,68 @@ fn await_in_sync(primary: &Server, replicas: usize) {
     await_acks(&mut connection, replicas).expect("replicas");
 }
 
+/// Returns a cluster that lists both replicas of the primary of `key`.
+fn cluster_with_two_replicas_of(key: &str) -> Cluster {
+    let node = || Server::redis7().config(["cluster-allow-replica-migration", "no"]);
+    let cluster = Cluster::start(node).expect("a cluster");
+    let owner = cluster.owner(key.as_bytes()).expect("a primary");
+    let mut primary = cluster.nodes()[owner].cli();
+    let id: String = redis::cmd("CLUSTER").arg("MYID").query(&mut primary).expect("MYID");
+    let mut second = cluster.nodes()[3 + (owner + 1) % 3].cli();
+    redis::cmd("CLUSTER").arg(&["REPLICATE", &id]).exec(&mut second).expect("REPLICATE");
+    redis::cmd("SET").arg(format!("{{{key}}}:in-sync")).arg("").exec(&mut primary).expect("SET");
+    await_acks(&mut primary, 2).expect("replicas");
+    cluster
+}
+
+#[test]
+fn failover_without_confirm_is_logged_once_for_each_client() {
+    let sentinels = Sentinels::start(Server::redis7, 1).expect("sentinels");
+    let cluster = Cluster::start(Server::redis7).expect("a cluster");
+    let single = Server::redis7().cluster().start().expect("a node");
+    let slots = ["ADDSLOTSRANGE", "0", "16383"];
+    redis::cmd("CLUSTER").arg(&slots).exec(&mut single.cli()).expect("slots");
+    wait_until("it serves", || redis::cmd("GET").arg("k").exec(&mut single.cli()).is_ok());
+    let tair = TairInstance::start(Architecture::Direct, 1);
+    let watched = || Client::builder().sentinel("main", sentinels.urls());
+    let warnings = |key: &str| recorder::store().recorded("`confirm` is not set", key).len();
+    for (key, builder, expected) in [
+        ("sentinels", watched(), 1),
+        ("cluster", Client::builder().cluster(cluster.urls()), 1),
+        ("node", Client::builder().url(cluster.nodes()[0].url()), 1),
+        ("opted-out", watched().confirm(Confirm::none()), 0),
+        ("confirmed", watched().confirm(Confirm::connected_of(1)), 0),
+        ("lone", Client::builder().url(sentinels.servers()[0].url()), 0),
+        ("no-replicas", Client::builder().cluster([single.url()]), 0),
+        ("hidden", Client::builder().url(tair.url()), 0),
+    ] {
+        let client = build(builder);
+        let lock = || client.lock(key).wait(HANG_TIMEOUT);
+        client.inspect(key).expect("a free lock");
+        client.doctor().expect("a report");
+        wait_until("the health check passes", || client.check_health(HANG_TIMEOUT).is_ok());
+        drop(lock().confirm(Confirm::none()).acquire().expect("a lock"));
+        if expected > 0 {
+            drop(lock().confirm(Confirm::replicas(1)).acquire().expect("a lock"));
+        }
+        assert_eq!(warnings(key), 0, "{key}");
+        (0..2).for_each(|_| drop(lock().acquire().expect("a lock")));
+        assert_eq!(warnings(key), expected, "{key}");
+    }
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    runtime.block_on(async {
+        let builder = tairlock::Client::builder().sentinel("main", sentinels.urls());
+        let builder = builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
+        let client = builder.build().await.expect("a client");
+        let run = client.once("run").run(async |_| Ok::<_, tairlock::Error>(1)).await;
+        assert_eq!((run.expect("a result"), warnings("run")), (1, 1));
+        let kit = tairlock::testing::TestStore::new();
+        kit.replicate();
+        drop(kit.client().lock("kit").acquire().await.expect("a lock"));
+    });
+    assert_eq!(recorder::store().with_message("`confirm` is not set").len(), 4);
+}
+
 #[test]
 fn added_replica_is_logged_once_and_alerts() {
     let deployment = Sentinels::start(Server::redis7, 2).expect("sentinels");
@@ -37,22 +100,50 @@ fn added_replica_is_logged_once_and_alerts() {
     let clients = [
         Client::builder().sentinel("main", deployment.urls()).confirm(Confirm::connected_of(2)),
         Client::builder().url(primary.url()).confirm(behind_endpoint),
-        Client::builder().url(primary.url()).confirm(Confirm::replicas(1)),
     ]
     .map(build);
+    // A plain number sees a replica for certain only on a new connection.
+    let plain = || {
+        [
+            Client::builder().sentinel("main", deployment.urls()),
+            Client::builder().url(primary.url()),
+        ]
+        .map(|builder| build(builder.confirm(Confirm::replicas(2))))
+    };
+    let logged = || recorder::store().with_message("more replicas than `confirm` counts").len();
     let warnings = |client: &Client| {
         for _ in 0..3 {
             drop(client.lock("added").wait(HANG_TIMEOUT).acquire().expect("a lock"));
             wait_until("the health check passes", || client.check_health(HANG_TIMEOUT).is_ok());
         }
-        recorder::store().with_message("more replicas than `confirm` counts").len()
+        logged()
     };
     await_in_sync(primary, 2);
-    assert_eq!(clients.each_ref().map(warnings), [0, 0, 0]);
+    assert_eq!(clients.each_ref().map(warnings), [0, 0]);
+    assert_eq!(plain().each_ref().map(warnings), [0, 0]);
+    let low = build(Client::builder().url(primary.url()).confirm(Confirm::replicas(1)));
+    let own = low.lock("own").confirm(Confirm::replicas(2)).wait(HANG_TIMEOUT);
+    drop(own.acquire().expect("a lock"));
+    let tair = TairInstance::start(Architecture::Standard, 2);
+    assert_eq!(
+        warnings(&build(Client::builder().url(tair.url()).confirm(Confirm::replicas(1)))),
+        0
+    );
     assert!(scrape::text().contains("tairlock_undercounted_confirmations_total 0"));
-    let _added = Server::redis7().replica_of(primary).start().expect("a replica");
+    let added = Server::redis7().replica_of(primary).start().expect("a replica");
     await_in_sync(primary, 3);
-    assert_eq!(clients.each_ref().map(warnings), [1, 2, 2]);
+    assert_eq!(clients.each_ref().map(warnings), [1, 2]);
+    // The replies to `WAIT` do not show this replica any more.
+    added.pause();
+    let is_undercounted = |line: &&str| line.starts_with("tairlock_undercounted");
+    let counted = || scrape::text().lines().filter(is_undercounted).collect::<String>();
+    let before = counted();
+    assert_eq!(plain().each_ref().map(warnings), [3, 4]);
+    assert_ne!(counted(), before);
+    let cluster = cluster_with_two_replicas_of("added");
+    let client = build(Client::builder().cluster(cluster.urls()).confirm(Confirm::replicas(1)));
+    drop(client.lock("added").wait(HANG_TIMEOUT).acquire().expect("a lock"));
+    assert_eq!(logged(), 5);
     assert_alerts(&scrape::text(), "tairlock_undercounted", UNCOUNTED);
 }
 
