@@ -1,7 +1,5 @@
 //! The replicas of a primary, as `INFO replication` and `CLUSTER NODES` list them.
 
-use super::{Reply, parse_connected, server_id::hides_replication};
-
 /// Returns whether a replica that its primary lists with `offset` receives or loads its copy.
 ///
 /// Its state is `online` as soon as the copy is sent. A primary that has never been written to
@@ -49,21 +47,6 @@ pub(super) fn listed_replicas(info: &str) -> impl Iterator<Item = ListedReplica>
             is_rdb_channel: part("type=") == Some("rdb-channel"),
         })
     })
-}
-
-/// Returns how many replicas can acknowledge a write, by a primary's reply to `ROLE` or to `INFO`;
-/// `None` if the reply hides them.
-#[must_use]
-pub fn count_replicas(reply: &Reply) -> Option<u32> {
-    let count = match reply {
-        Reply::Bytes(info) => {
-            let info = String::from_utf8_lossy(info);
-            let in_sync = listed_replicas(&info).filter(|it| it.is_online && !it.is_loading);
-            (!hides_replication(&info)).then(|| in_sync.count())?
-        }
-        role => parse_connected(role)?.len(),
-    };
-    count.try_into().ok()
 }
 
 /// A line of `CLUSTER NODES`.
