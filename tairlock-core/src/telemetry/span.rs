@@ -8,19 +8,25 @@ use super::contained::contained;
 
 /// A span; by default a disabled one.
 #[derive(Debug, Default)]
-pub(super) struct ContainedSpan(Option<Span>);
+pub(super) struct ContainedSpan {
+    span: Option<Span>,
+    /// Whether its subscriber is another than the global one.
+    is_scoped: bool,
+}
 
 impl ContainedSpan {
     pub(super) fn new(create: impl FnOnce() -> Span) -> Self {
-        Self(contained(create).filter(|span| !span.is_disabled()))
+        let span = contained(create).filter(|span| !span.is_disabled());
+        let is_scoped = span.as_ref().and_then(|it| it.with_subscriber(|(_, it)| !is_global(it)));
+        Self { span, is_scoped: is_scoped == Some(true) }
     }
 
     pub(super) fn id(&self) -> Option<Id> {
-        self.0.as_ref()?.id()
+        self.span.as_ref()?.id()
     }
 
     pub(super) fn record(&self, field: &str, value: &str) {
-        if let Some(span) = &self.0 {
+        if let Some(span) = &self.span {
             contained(|| span.record(field, value));
         }
     }
@@ -32,42 +38,55 @@ impl ContainedSpan {
         SpanGuard(self, PhantomData)
     }
 
-    /// Emits `event` to the span's subscriber.
+    /// Emits `event` to the span's subscriber. On the lease manager's thread, the default
+    /// subscriber may be another one.
     pub(super) fn tell(&self, event: impl Fn()) {
-        match self.0 {
-            Some(_) => self.call(|_, _| event()),
+        match self.span {
+            Some(_) => self.call(|dispatch, _| dispatcher::with_default(dispatch, event)),
             None => event(),
         }
     }
 
     fn call(&self, method: impl FnOnce(&Dispatch, &Id)) {
-        if let Some(span) = &self.0 {
-            span.with_subscriber(|(id, dispatch)| as_default(dispatch, || method(dispatch, id)));
+        if let Some(span) = &self.span {
+            span.with_subscriber(|(id, dispatch)| self.in_scope(dispatch, || method(dispatch, id)));
         }
+    }
+
+    /// Runs `call` while `dispatch`, the span's subscriber, is the default of this thread.
+    ///
+    /// The registry of `tracing-subscriber` closes a span that is left, and the parent of a span
+    /// that ends, through the default subscriber. On the lease manager's thread or in a spawned
+    /// task, that is the global one, which would close a span of its own with the same ID.
+    fn in_scope(&self, dispatch: &Dispatch, call: impl FnOnce()) {
+        contained(
+            || if self.is_scoped { dispatcher::with_default(dispatch, call) } else { call() },
+        );
     }
 }
 
-/// Runs `call` while the span's own subscriber is the default of this thread.
+/// Returns whether `dispatch` is the global subscriber, which only its `Debug` text tells. If that
+/// text changes, the subscriber counts as scoped, which is correct but slower.
 ///
-/// The registry of `tracing-subscriber` closes a span that is left, and the parent of a span that
-/// ends, through the default subscriber. On the lease manager's thread or in a spawned task, that
-/// may be another subscriber, which would close a span of its own with the same ID.
-fn as_default(dispatch: &Dispatch, call: impl FnOnce()) {
-    contained(|| dispatcher::with_default(dispatch, call));
+/// While any thread sets a default, all threads look up their subscriber in a slower way, and one
+/// that sets a default inside a subscriber's method panics.
+fn is_global(dispatch: &Dispatch) -> bool {
+    format!("{dispatch:?}").starts_with("Dispatch::Global")
 }
 
 impl Clone for ContainedSpan {
     fn clone(&self) -> Self {
-        Self(self.0.as_ref().and_then(|span| contained(|| span.clone())))
+        let span = self.span.as_ref().and_then(|span| contained(|| span.clone()));
+        Self { span, is_scoped: self.is_scoped }
     }
 }
 
 impl Drop for ContainedSpan {
     fn drop(&mut self) {
-        if let Some(span) = self.0.take()
+        if let Some(span) = self.span.take()
             && let Some(dispatch) = span.with_subscriber(|(_, dispatch)| dispatch.clone())
         {
-            as_default(&dispatch, || drop(span));
+            self.in_scope(&dispatch, || drop(span));
         }
     }
 }
