@@ -120,7 +120,8 @@ fn added_replica_is_logged_once_and_alerts() {
     };
     await_in_sync(primary, 2);
     assert_eq!(clients.each_ref().map(warnings), [0, 0]);
-    assert_eq!(plain().each_ref().map(warnings), [0, 0]);
+    let old = plain();
+    assert_eq!(old.each_ref().map(warnings), [0, 0]);
     let low = build(Client::builder().url(primary.url()).confirm(Confirm::replicas(1)));
     let own = low.lock("own").confirm(Confirm::replicas(2)).wait(HANG_TIMEOUT);
     drop(own.acquire().expect("a lock"));
@@ -133,17 +134,18 @@ fn added_replica_is_logged_once_and_alerts() {
     let added = Server::redis7().replica_of(primary).start().expect("a replica");
     await_in_sync(primary, 3);
     assert_eq!(clients.each_ref().map(warnings), [1, 2]);
+    wait_until("a reply to WAIT shows the replica", || warnings(&old[0]) == 3);
     // The replies to `WAIT` do not show this replica any more.
     added.pause();
     let is_undercounted = |line: &&str| line.starts_with("tairlock_undercounted");
     let counted = || scrape::text().lines().filter(is_undercounted).collect::<String>();
     let before = counted();
-    assert_eq!(plain().each_ref().map(warnings), [3, 4]);
+    assert_eq!(plain().each_ref().map(warnings), [4, 5]);
     assert_ne!(counted(), before);
     let cluster = cluster_with_two_replicas_of("added");
     let client = build(Client::builder().cluster(cluster.urls()).confirm(Confirm::replicas(1)));
     drop(client.lock("added").wait(HANG_TIMEOUT).acquire().expect("a lock"));
-    assert_eq!(logged(), 5);
+    assert_eq!(logged(), 6);
     assert_alerts(&scrape::text(), "tairlock_undercounted", UNCOUNTED);
 }
 
