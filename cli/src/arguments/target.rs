@@ -73,7 +73,7 @@ pub(crate) struct TargetArguments {
     )]
     pub(crate) sentinel_password_file: Option<PathBuf>,
 
-    /// The certificate of the authority that signed the server's certificate, as PEM.
+    /// The CA certificate that signed the server's certificate, as PEM.
     ///
     /// You can pass a self-signed server certificate as `--ca` if it has the constraint `CA:FALSE`.
     /// Otherwise, end the URL with `#insecure`: the connection is then encrypted, but the certificate is not

@@ -152,6 +152,7 @@ fn variable_sets_the_commands() {
     let refused = run("lua");
     assert_eq!(refused.status.code(), Some(125));
     assert!(
-        String::from_utf8_lossy(&refused.stderr).contains("TAIRLOCK_COMMAND_SET is no command set")
+        String::from_utf8_lossy(&refused.stderr)
+            .contains("TAIRLOCK_COMMAND_SET is not a valid command set")
     );
 }

@@ -9,7 +9,7 @@ use crate::key::{PermitKey, one_of};
 /// All uses of a key must be of the same kind: a plain lock ([`Exclusive`]), a read/write lock ([`Read`] and [`Write`]), or a
 /// semaphore ([`OnePermit`]). Other requests are rejected with 500 `other-kind`.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is no mode of a lock for `{K}`",
+    message = "`{Self}` is not a lock mode for `{K}`",
     note = "the modes are `Exclusive`, `Read` and `Write`; a `Permit<K>` needs `impl PermitKey for K`"
 )]
 pub trait LockMode<K: ?Sized>: sealed::Sealed {

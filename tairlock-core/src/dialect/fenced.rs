@@ -59,7 +59,7 @@ fn decode(params: &OpParams, reply: Reply) -> Decoded {
 fn not_fenced(kind: &[u8]) -> Decoded {
     let kind = String::from_utf8_lossy(kind);
     let text = format!(
-        "the key holds a {kind}, and no fenced value, which is a hash with the fields `value` and \
+        "the key holds a {kind}, not a fenced value, which is a hash with the fields `value` and \
          `fence`"
     );
     Decoded::Error(BackendError::new(BackendErrorKind::WrongType, text))

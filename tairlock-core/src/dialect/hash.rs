@@ -157,7 +157,7 @@ fn number(text: &[u8]) -> Option<u64> {
 
 /// Returns the error for a key that holds a `kind`. `here` describes the type of a versioned value.
 pub(super) fn wrong_type(kind: &str, here: &str) -> BackendError {
-    let text = format!("{HOLDS}{kind}, and no versioned value");
+    let text = format!("{HOLDS}{kind}, not a versioned value");
     BackendError::new(BackendErrorKind::WrongType, text).with_hint(here)
 }
 

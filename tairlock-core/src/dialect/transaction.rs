@@ -243,7 +243,7 @@ fn response(
                 if words[0].is_empty() && words[1].is_empty() {
                     return Ok(None);
                 }
-                let invalid = || foreign("hash whose `version` is no version", part);
+                let invalid = || foreign("hash whose `version` is not a valid version", part);
                 let (version, write_id) =
                     (version_in(words[0]).ok_or_else(invalid)?, number(words[2]));
                 let write_id = write_id.map(WriteId);

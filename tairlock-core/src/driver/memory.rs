@@ -73,7 +73,7 @@ impl Backend for MemoryBackend {
     }
 
     fn address(&self) -> String {
-        "the embedded server".to_owned()
+        "the in-memory store".to_owned()
     }
 }
 

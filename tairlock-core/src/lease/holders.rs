@@ -100,7 +100,7 @@ fn unexpected(
     let error = reply.map_or_else(
         |error| error,
         |other| {
-            let text = format!("an inspection of permits got an unexpected reply: {other:?}");
+            let text = format!("a request about permits got an unexpected reply: {other:?}");
             BackendError::ambiguous(BackendErrorKind::UnexpectedReply, text)
         },
     );

@@ -103,7 +103,7 @@ impl Store {
             None => None,
             Some(Entry { value: Value::Fenced(held), expires }) => Some((held, *expires)),
             Some(_) => {
-                let text = "the key holds something that is no fenced value";
+                let text = "the key holds something that is not a fenced value";
                 return Err(BackendError::new(BackendErrorKind::WrongType, text));
             }
         };

@@ -179,7 +179,7 @@ impl Store {
             Op::WaitReplicas { .. } => Ok(Response::AckedReplicas(0)),
             Op::Confirmed(_) => Err(BackendError::new(
                 BackendErrorKind::Unsupported,
-                "the embedded server has no replicas to confirm a lock or value",
+                "the in-memory store has no replicas to confirm a lock or value",
             )
             .with_hint("use it without `confirm`, or call `TestStore::set_replicas` in a test")),
         }

@@ -94,7 +94,7 @@ impl Store {
                     Value::Token(_) => "string",
                     _ => "hash",
                 };
-                let text = format!("the key holds a {kind}, and no versioned value");
+                let text = format!("the key holds a {kind}, not a versioned value");
                 Err(BackendError::new(BackendErrorKind::WrongType, text))
             }
         }

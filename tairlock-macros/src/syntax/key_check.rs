@@ -51,7 +51,7 @@ fn check_placeholder(value: &TokenStream, names: &[Ident], errors: &mut Errors) 
     });
     if let Some(name) = similar.min_by_key(|name| edit_distance(&given, name)) {
         let message = format!(
-            "the placeholder `{given}` is no argument of this function: did you mean `{name}`? for a static, write `self::{given}`"
+            "the placeholder `{given}` is not an argument of this function: did you mean `{name}`? for a static, write `self::{given}`"
         );
         errors.at(first.span(), message);
     }

@@ -41,7 +41,7 @@ impl ClientBuilder {
     /// | `TAIRLOCK_CLUSTER`, `TAIRLOCK_QUORUM` | `true` if the URLs are nodes of a cluster, or the servers of a quorum. |
     /// | `TAIRLOCK_SENTINEL` | The primary's name or URL, if the URLs are sentinels. |
     /// | `TAIRLOCK_PASSWORD_FILE`, `TAIRLOCK_SENTINEL_PASSWORD_FILE` | A file with the password of the servers, or of the sentinels. |
-    /// | `TAIRLOCK_CA`, `TAIRLOCK_CERT`, `TAIRLOCK_CERT_KEY` | PEM files with the trusted authorities, the client's certificate and its key. They need the feature `rustls`. |
+    /// | `TAIRLOCK_CA`, `TAIRLOCK_CERT`, `TAIRLOCK_CERT_KEY` | PEM files with the trusted CA certificates, the client's certificate and its key. They need the feature `rustls`. |
     /// | `TAIRLOCK_COMMAND_SET` | The [commands](Self::command_set) to use: `detect`, `scripts`, `redis`, `valkey` or `tair`. |
     ///
     /// A variable overrides an option that you set before calling `env`, and an option that you set

@@ -44,7 +44,7 @@ impl<T> UnknownRuns<T> {
     /// # Errors
     /// [`Error::Backend`], also on a quorum and behind a proxy that cannot scan. [`Error::Config`]
     /// if the pattern is empty, and [`Error::Closed`]. The next call then begins at the first page.
-    /// A record that cannot be read is no error here: [its page](UnknownPage::unreadable) has it.
+    /// A record that cannot be read is not an error here: [its page](UnknownPage::unreadable) has it.
     pub fn next_page(&mut self) -> Result<Option<UnknownPage<UnknownRun<T>>>, Error> {
         gate(|| {
             let (client, codec) = (&self.client, self.codec);

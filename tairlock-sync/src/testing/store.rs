@@ -20,7 +20,7 @@ use crate::{Client, ClientBuilder, Key, LossReason, driver::ClientCore};
 /// The machine of [`TestStore::client`].
 const OWN_MACHINE: &str = "test";
 
-/// A store in memory for one test, with a clock that the test moves.
+/// An in-memory store for one test, with a clock that the test moves.
 ///
 /// Locks, fences, updates and expiries behave as on a real server. Clones are the same store. Keys are named with their
 /// prefix, if a client has one.

@@ -8,7 +8,7 @@ use clap::{Parser, value_parser};
 #[derive(Debug, Parser)]
 #[command(name = "flash_sale")]
 pub(crate) struct Args {
-    /// URL of the server, such as redis://127.0.0.1/; without it, the embedded server
+    /// URL of the server, such as redis://127.0.0.1/; without it, the in-memory store
     #[arg(long)]
     pub(crate) url: Option<String>,
 

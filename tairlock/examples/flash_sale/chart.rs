@@ -56,7 +56,7 @@ impl<'a> Chart<'a> {
         let target = if args.url.is_some() {
             format!("a server, {} processes", args.shares().len())
         } else {
-            "embedded server".to_owned()
+            "in-memory store".to_owned()
         };
         let title = format!("Flash sale: {buyers} buyers, {items} items");
         self.text(&title, (MARGIN, 44), 24, INK, FontStyle::Bold)?;

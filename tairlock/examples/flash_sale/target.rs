@@ -48,7 +48,7 @@ impl Target {
     pub(crate) fn describe(&self, args: &Args) -> String {
         let (buyers, items) = (grouped(args.buyers.into()), grouped(args.items));
         let target = match self {
-            Self::Embedded { .. } => "on the embedded server, in one process".to_owned(),
+            Self::Embedded { .. } => "on the in-memory store, in one process".to_owned(),
             Self::Server { .. } => format!("on a server, in {} processes", args.shares().len()),
         };
         format!("{buyers} buyers, {items} items, {target}")

@@ -50,7 +50,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the source of the client's certificate, and of the authorities that it trusts.
+    /// Sets the source of the client's certificate, and of the CA certificates that it trusts.
     ///
     /// `callback` is called as that of [`ClientBuilder::credentials`] is, for each new connection with TLS, also to a sentinel.
     /// Certificates that cannot be parsed, and a key that does not match its certificate, count as a failure: the client goes on

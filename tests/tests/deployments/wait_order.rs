@@ -1,4 +1,5 @@
-//! Nothing long follows a `WAIT` that blocks, because Valkey 9 stalls a command that is split there.
+//! No large command is pipelined after a blocking `WAIT`, because Valkey 9 stalls a command that is
+//! split there.
 
 use std::{collections::HashMap, slice, time::Duration};
 

@@ -94,7 +94,7 @@ fn lost_message_costs_one_refresh(driver: &dyn Driver) {
     );
 }
 
-/// By counts alone: how long each waits is measured by `benches/handoff`, beside what the machine itself adds.
+/// By counts alone: `bench/run` measures how long each client waits.
 fn two_clients_in_a_loop_alternate(driver: &dyn Driver) {
     let server = Server::redis7().start().expect("a server");
     let proxy = Proxy::start(server.addr()).expect("a proxy");

@@ -255,7 +255,7 @@ pub(super) fn parse_key(value: &[u8]) -> Result<String, Rejection> {
     let key = if value.first() == Some(&b'"') {
         match Parser::new(value).parse::<Item>() {
             Ok(Item { bare_item: BareItem::String(key), .. }) => key.as_str().to_owned(),
-            _ => return Err(Rejection::IdempotencyKeyInvalid("it is no string of RFC 9651")),
+            _ => return Err(Rejection::IdempotencyKeyInvalid("it is not a valid RFC 9651 string")),
         }
     } else if value.iter().all(|&byte| byte.is_ascii_graphic() && byte != b'"') {
         String::from_utf8_lossy(value).into_owned()

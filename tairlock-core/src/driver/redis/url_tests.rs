@@ -157,7 +157,7 @@ fn unusable_address_names_cause_and_remedy() {
         ("s3cretpw@h:1", NO_SCHEME),
         ("default:s3cretpw@h:1", NO_SCHEME),
         ("h:1,password=s3cretpw,ssl=false", NO_SCHEME),
-        ("redis://h:1,password=s3cretpw", ["it is no URL", FORM]),
+        ("redis://h:1,password=s3cretpw", ["it is not a valid URL", FORM]),
         ("redis-cli -u redis://:s3cretpw@h:1", ["other text before `redis://`", "the URL alone"]),
         ("REDIS_URL=redis://:s3cretpw@h:1", ["other text before `redis://`", "the URL alone"]),
         ("redis:/h:1", ["missing hostname", FORM]),

@@ -13,7 +13,7 @@ use crate::{
 ///
 /// Only tairlock implements it.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is no set of versioned values",
+    message = "`{Self}` is not a set of versioned values",
     note = "pass a tuple of up to 12 `Versioned`, as in `(&from, &to)`, or a slice of them"
 )]
 pub trait ValueSet<C> {
