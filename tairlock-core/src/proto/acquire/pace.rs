@@ -7,6 +7,9 @@ use std::time::Duration;
 use crate::{op::MIN_OFFER, time::Timestamp};
 
 /// A waiter that polls is in time for its turn unless the queue moves this many times faster than it expects.
+///
+/// A fixed pause for each position would be simpler, but costs a third of the grants when long and
+/// short sections mix.
 const MAX_SPEEDUP: u32 = 6;
 
 /// With shorter turns, a poller ignores its place. The pauses set the pace of such a queue, so longer ones would cost grants.
@@ -21,9 +24,16 @@ const PLACES_PER_TURN: u32 = 4;
 
 /// A longer turn means that the queue has stood still, which says nothing about the leases that end next. Those of a burst end
 /// close together: the first waiters would get theirs, and the others would sleep beside free permits.
+///
+/// Nothing tells a waiter that those ahead of it have been served.
 const STANDSTILL: Duration = Duration::from_millis(50);
 
 /// A waiter with no more than this many ahead asks whenever a lease ends, because several may end at once.
+///
+/// The others ask later, or the whole queue would ask whenever a permit's `min_hold` ends. Two
+/// kinds of waiter never delay. One without hints would not learn that another's request has
+/// brought it an offer. One that has not moved up may stand behind waiters that have given up,
+/// which nothing announces, so nobody would ask for a free permit.
 const FRONT: u32 = 4;
 
 /// The round trips by which a distant waiter asks sooner.

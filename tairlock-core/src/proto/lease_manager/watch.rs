@@ -21,6 +21,8 @@ use crate::{
 /// The time after which a held lease is watched, and twice as much at most. Shorter sections cost no command.
 const WATCH_AFTER: Duration = Duration::from_millis(100);
 /// The largest number of watched leases. Each costs a read per renewal.
+///
+/// With this bound, ten thousand held locks cost a tenth more, and not twice as much.
 const MAX_WATCHED: usize = 1_000;
 /// The largest number of keys in a read.
 const BATCH: usize = 100;

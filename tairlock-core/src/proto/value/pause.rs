@@ -8,10 +8,16 @@ use crate::{ConfigError, Error, Key, op::Claim, proto::Backoff, time::Timestamp}
 const FIRST_PAUSE: Duration = Duration::from_millis(24);
 pub(super) const LONGEST_PAUSE: Duration = Duration::from_millis(48);
 /// The number of attempts after which an update of a single value pauses, at the latest.
+///
+/// Its other attempts must last until its time slice.
 pub(super) const ATTEMPTS_BEFORE_PAUSE: u32 = 24;
 /// The number of attempts after which an update that pauses makes a claim.
 pub(super) const ATTEMPTS_BEFORE_CLAIM: u32 = 4;
 /// The life of the claim of an update that waits for no slice: for each conflict, and at most.
+///
+/// Without this claim, updates of the single value would leave it no gap. A frequent writer that
+/// finds the claim waits for its end. A limit of 64 ms halves that wait, but more multi-key updates
+/// are exhausted.
 const NOTICE_PER_CONFLICT: Duration = Duration::from_millis(4);
 const LONGEST_NOTICE: Duration = Duration::from_millis(128);
 

@@ -25,6 +25,9 @@ const ATTEMPTS_BEFORE_WAIT: u32 = 32;
 /// may have too few left to begin with the shortest claim. Its first pause comes before this.
 const ATTEMPTS_PER_CLAIM: u32 = ATTEMPTS_BEFORE_PAUSE + 2;
 /// The number of updates without a break after which a client writes in its slices only.
+///
+/// It then claims its next slice at the end of the last one, until no other client claims. Without
+/// this rule, the shares are less even, and updates are exhausted among dozens of clients.
 const NONSTOP_UPDATES: u32 = 4;
 /// The slice of a frequent writer. Timers are too coarse for a shorter one.
 const SLICE: Duration = Duration::from_millis(4);

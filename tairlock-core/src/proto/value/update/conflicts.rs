@@ -18,6 +18,8 @@ use crate::{
 };
 
 /// The time since its first conflict after which an update pauses. Ordinary races end earlier.
+///
+/// A slow or distant update cannot win without a slice, which only an update that pauses claims.
 const TIME_BEFORE_PAUSE: Duration = Duration::from_millis(50);
 /// The time for which a conflict makes the next one likely.
 const RECENT: Duration = Duration::from_millis(500);
