@@ -1,15 +1,28 @@
 //! A stand-in for the payment provider. Replace it with your provider's client.
 
-use anyhow::Result;
-use tairlock::Client;
+use std::{env, time::Duration};
 
-use super::{request::Request, terms::Outcome};
+use anyhow::Result;
+use tairlock::{Client, Confirm};
+
+use super::requests::{Outcome, Request};
 
 /// It declines the card `empty`. If the variable `CRASH` is set, the process dies after a charge.
 #[derive(Clone)]
 pub(crate) struct Bank(pub Client);
 
 impl Bank {
+    /// Stores the charges on the server of `BANK_URL`, or else on the service's own.
+    pub(crate) fn from_env() -> Result<Self> {
+        let Ok(url) = env::var("BANK_URL") else {
+            return Ok(Self(Client::builder().env().build_lazy()?));
+        };
+        let builder = Client::builder().url(url).response_timeout(Duration::from_secs(5));
+        // A client warns if it ignores the service's variables without options of its own.
+        let builder = builder.confirm(Confirm::none()).confirm_writes(false);
+        Ok(Self(builder.prefix("").ttl(Duration::from_secs(30)).build_lazy()?))
+    }
+
     pub(crate) async fn charge(&self, request: &Request) -> Result<Outcome> {
         let first = match request.terms.card.as_str() {
             "empty" => Outcome::Declined,
@@ -17,7 +30,7 @@ impl Bank {
         };
         let entry = self.0.versioned(format!("bank:{}", request.reference));
         let answer = entry.update_or(first, |stored| anyhow::Ok(*stored)).await?;
-        if std::env::var_os("CRASH").is_some() {
+        if env::var_os("CRASH").is_some() {
             std::process::exit(1);
         }
         Ok(answer)

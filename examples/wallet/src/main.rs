@@ -1,18 +1,11 @@
 //! A web service that charges a card to top up a wallet. `docs/tutorial/payment.md` explains it.
 #![allow(clippy::disallowed_methods, reason = "a service's timers may sleep")]
 
-mod alert;
-mod bank;
-mod charge;
-mod close;
-mod fulfil;
+pub(crate) mod bank;
 mod isolate;
-mod limits;
-mod pay;
-mod request;
+mod recovery;
+mod requests;
 mod routes;
-mod sweep;
-mod terms;
 mod wallets;
 
 use std::{env, time::Duration};
@@ -24,13 +17,18 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 use tokio::{net::TcpListener, sync::oneshot};
 
-use self::{bank::Bank, limits::BANK_TIMEOUT, routes::routes, wallets::Wallets};
+use self::{bank::Bank, recovery::Recovery, routes::routes, wallets::Wallets};
 
 #[tokio::main]
-async fn main() -> Result<()> {
+pub(crate) async fn main() -> Result<()> {
     tracing_subscriber::fmt().init();
+    serve(Client::builder().env().build_lazy()?, Bank::from_env()?).await
+}
+
+/// Answers requests and runs the sweep, until SIGTERM or Ctrl-C.
+pub(crate) async fn serve(client: Client, bank: Bank) -> Result<()> {
     let metrics = record_metrics()?;
-    let wallets = connect()?;
+    let wallets = Wallets::new(client.clone(), bank);
     let mut sigterm = signal(SignalKind::terminate())?;
 
     let address = env::var("LISTEN").unwrap_or_else(|_| "127.0.0.1:3001".to_owned());
@@ -41,7 +39,7 @@ async fn main() -> Result<()> {
     let server = axum::serve(listener, routes(wallets.clone(), metrics))
         .with_graceful_shutdown(async { _ = stopped.await });
     let server = tokio::spawn(server.into_future());
-    let sweeps = tokio::spawn(sweep_each_minute(wallets.clone()));
+    let sweeps = tokio::spawn(sweep_each_minute(Recovery { wallets }));
 
     tokio::select! {
         _ = sigterm.recv() => {}
@@ -52,7 +50,7 @@ async fn main() -> Result<()> {
     sweeps.abort();
     drop(stop);
     _ = timeout(Duration::from_secs(10), server).await;
-    let is_clean = wallets.client.shutdown(Duration::from_secs(15)).await;
+    let is_clean = client.shutdown(Duration::from_secs(15)).await;
     ensure!(is_clean, "some payments are left to the next sweep");
     Ok(())
 }
@@ -72,22 +70,9 @@ fn record_metrics() -> Result<PrometheusHandle> {
     Ok(metrics)
 }
 
-fn connect() -> Result<Wallets> {
-    // Remove this case from a real service, where a forgotten variable would lose every credit.
-    if env::var_os("TAIRLOCK_URL").is_none() {
-        tracing::warn!("TAIRLOCK_URL is not set: this instance keeps everything in its memory");
-        return Ok(Wallets { client: Client::in_memory(), bank: Bank(Client::in_memory()) });
-    }
-    let bank = match env::var("BANK_URL") {
-        Ok(url) => Client::builder().url(url).response_timeout(BANK_TIMEOUT),
-        Err(_) => Client::builder().env(),
-    };
-    Ok(Wallets { client: Client::builder().env().build_lazy()?, bank: Bank(bank.build_lazy()?) })
-}
-
-async fn sweep_each_minute(wallets: Wallets) {
+async fn sweep_each_minute(recovery: Recovery) {
     loop {
-        if let Err(error) = wallets.sweep().await {
+        if let Err(error) = recovery.sweep().await {
             tracing::warn!("the sweep has failed: {error:#}");
         }
         sleep(Duration::from_secs(60)).await;

@@ -7,16 +7,13 @@ use axum::routing::{get, post};
 use axum::{Json, Router, http::StatusCode};
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde::Deserialize;
-use tairlock::{Error, KeyBuilder};
+use tairlock::Error;
 
 use super::{
-    request::Request,
-    terms::{Outcome, Terms},
-    wallets::{InvalidId, RequestChanged, Wallets},
+    recovery::Recovery,
+    requests::{Invalid, Outcome, Request, RequestChanged, Terms},
+    wallets::Wallets,
 };
-
-/// Without a limit, one top-up could fill a wallet, and no later charge could be credited.
-const MAX_CENTS: u64 = 1_000_000;
 
 pub(crate) fn routes(wallets: Wallets, metrics: PrometheusHandle) -> Router {
     Router::new()
@@ -35,7 +32,7 @@ fn reject(error: impl Into<anyhow::Error>) -> Rejection {
     let error = error.into();
     if error.is::<RequestChanged>() {
         (StatusCode::CONFLICT, error.to_string())
-    } else if error.is::<InvalidId>() {
+    } else if error.is::<Invalid>() {
         (StatusCode::BAD_REQUEST, error.to_string())
     } else {
         tracing::warn!("the request must be repeated: {error:#}");
@@ -43,13 +40,22 @@ fn reject(error: impl Into<anyhow::Error>) -> Rejection {
     }
 }
 
+/// The fields that a customer may choose. Unlike `Terms`, this type is never stored.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TopUp {
+    user: String,
+    id: String,
+    wallet: String,
+    cents: u64,
+    card: String,
+}
+
 async fn top_up(
     State(wallets): State<Wallets>,
-    Json(terms): Json<Terms>,
+    Json(TopUp { user, id, wallet, cents, card }): Json<TopUp>,
 ) -> Result<(StatusCode, Json<Outcome>), Rejection> {
-    if !(1..=MAX_CENTS).contains(&terms.cents) {
-        return Err((StatusCode::BAD_REQUEST, format!("a top-up has 1 to {MAX_CENTS} cents")));
-    }
+    let terms = Terms { user, id, wallet, cents, card };
     let outcome = wallets.top_up(terms).await.map_err(reject)?;
     let status = match outcome {
         Outcome::Charged { .. } => StatusCode::OK,
@@ -67,7 +73,7 @@ struct Notice {
 }
 
 async fn find(wallets: &Wallets, user: &str, id: &str) -> Result<Request, Rejection> {
-    match wallets.load(user, id).await {
+    match wallets.requests.load(user, id).await {
         Err(error) if matches!(error.downcast_ref(), Some(Error::NotFound { .. })) => {
             tracing::error!(user, id, "a notice names an unknown payment");
             Err((StatusCode::NOT_FOUND, "there is no such payment".to_owned()))
@@ -91,7 +97,7 @@ async fn close(
     Json(Notice { user, id, outcome }): Json<Notice>,
 ) -> Result<Json<Outcome>, Rejection> {
     find(&wallets, &user, &id).await?;
-    let closed = wallets.close_manually(&user, &id, outcome).await;
+    let closed = Recovery { wallets }.close_manually(&user, &id, outcome).await;
     closed.map(Json).map_err(|error| (StatusCode::CONFLICT, format!("{error:#}")))
 }
 
@@ -99,10 +105,7 @@ async fn balance(
     State(wallets): State<Wallets>,
     Path(wallet): Path<String>,
 ) -> Result<Json<u64>, Rejection> {
-    // Unlike `format!`, this encodes the name as the key of `credit` does.
-    let key = KeyBuilder::new().literal("{").value(&wallet).literal("}:wallet");
-    let stored = wallets.client.versioned(key).read().await.map_err(reject)?;
-    Ok(Json(stored.map_or(0, |stored| stored.value)))
+    wallets.balance(&wallet).await.map(Json).map_err(reject)
 }
 
 async fn ready(State(wallets): State<Wallets>) -> Result<(), Rejection> {

@@ -21,6 +21,7 @@ impl Instance {
         let program =
             Program::start_with(env!("CARGO_BIN_EXE_wallet"), &[], &variables).expect("a process");
         let addr = iter::from_fn(|| program.next_line())
+            .inspect(|line| assert!(!line.contains("ignores variables"), "{line}"))
             .find_map(|line| line.split_once("listening on ")?.1.parse().ok());
         Self { program, addr: addr.expect("its address") }
     }

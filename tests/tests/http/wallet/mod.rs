@@ -16,7 +16,11 @@ use self::{
     instance::{Instance, top_up},
     site::Site,
 };
-use crate::{example_shops::JSON, http_client::post};
+use crate::{
+    example_shops::JSON,
+    http_client::{get, post},
+    start_server,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_during_a_charge_answers_and_credits() {
@@ -77,10 +81,14 @@ async fn refusals_have_their_status_and_their_reason() {
     assert_eq!(top_up(instance.addr, 1).await, Some(200));
     let terms = r#""wallet":"ada","cents":1,"card":"visa""#;
     let outcome = r#""outcome":"Declined""#;
+    let [longest_card, too_long] = [4096, 4097].map(|len| terms.replace("visa", &"x".repeat(len)));
     for (path, id, rest, status, reason) in [
         ("/topups", "1", terms, 409, "other terms"),
         ("/topups", "", terms, 400, "1 to 255 bytes"),
         ("/topups", "3", r#""wallet":"ada","cents":0,"card":"visa""#, 400, "1 to 1000000 cents"),
+        ("/topups", "3", &too_long, 400, "at most 4096 bytes"),
+        ("/topups", "3", &format!(r#"{terms},"currency":"JPY""#), 422, "unknown field"),
+        ("/topups", "3", &longest_card, 200, "Charged"),
         ("/close", "2", outcome, 404, "no such payment"),
         ("/webhook", "2", outcome, 404, "no such payment"),
         ("/close", "1", outcome, 409, "may still be booked"),
@@ -89,4 +97,36 @@ async fn refusals_have_their_status_and_their_reason() {
         let response = post(instance.addr, path, &[JSON], &body).await;
         assert!(response.status == status && response.body.contains(reason), "{response:?}");
     }
+}
+
+/// The wallet of 0.1.13 has credited payment 1, declined payment 2, and crashed after charging
+/// payment 3. Each line of the file has a key, its version, its mark, and its value.
+#[tokio::test(flavor = "multi_thread")]
+async fn payments_that_an_earlier_version_stored_are_replayed_and_finished() {
+    let server = start_server();
+    for line in include_str!("stored-by-0.1.13.txt").lines() {
+        let line = line.replace(r"\n", "\n");
+        let columns = Vec::from_iter(line.splitn(4, ' '));
+        let fields = [("version", columns[1]), ("mark", columns[2]), ("value", columns[3])];
+        server.cli().hset_multiple::<_, _, _, ()>(columns[0], &fields).expect("HSET");
+    }
+    let stored = |key| server.cli().hget::<_, _, String>(key, "value").expect("HGET");
+    let pending = stored("request:eu%3Aada:3");
+    let instance = Instance::start(&[("TAIRLOCK_URL", &server.url())]);
+    // 0.1.13 can read the finished request too, because only its outcome has changed.
+    let finished = pending.replace("null", r#"{"Charged":{"cents":700}}"#);
+    wait_until("the sweep finishes payment 3", || stored("request:eu%3Aada:3") == finished);
+
+    for (path, id, rest, status) in [
+        ("/topups", 1, r#""wallet":"ada","cents":500,"card":"visa""#, 200),
+        ("/topups", 1, r#""wallet":"ada","cents":501,"card":"visa""#, 409),
+        ("/topups", 2, r#""wallet":"ada","cents":600,"card":"empty""#, 402),
+        ("/topups", 3, r#""wallet":"ada","cents":700,"card":"visa""#, 200),
+        ("/webhook", 1, r#""outcome":{"Charged":{"cents":500}}"#, 200),
+    ] {
+        let body = format!(r#"{{"user":"eu:ada","id":"{id}",{rest}}}"#);
+        assert_eq!(post(instance.addr, path, &[JSON], &body).await.status, status, "{body}");
+    }
+    assert_eq!(get(instance.addr, "/wallets/ada").await.body, "1200");
+    instance.stop_without_alert();
 }

@@ -32,7 +32,7 @@ async fn with_bad_payments(bad: usize, trouble: &str, charged: usize) -> World {
 /// Runs three new instances until the next deployment.
 async fn deploy_for(world: &World, time: Duration) {
     let instance = async |name| {
-        let wallets = Wallets { client: world.store.machine(name), ..world.survivor.clone() };
+        let wallets = Wallets::new(world.store.machine(name), world.survivor.bank.clone());
         let sweeps = async {
             loop {
                 wallets.sweep().await.unwrap();

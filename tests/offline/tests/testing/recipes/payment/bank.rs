@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::{Provider, request::Request, terms::Outcome};
+use super::{Provider, requests::{Outcome, Request}};
 use crate::recipes::ordinary::outside;
 
 #[derive(Clone)]

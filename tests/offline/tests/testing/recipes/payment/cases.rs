@@ -1,6 +1,6 @@
 // The cases that each recipe must pass.
 
-use self::wallets::{InvalidId, RequestChanged};
+use tairlock::KeyBuilder;
 
 /// Returns the terms of a top-up of the user's own wallet.
 fn terms(user: &str, id: &str, cents: u64, card: &str) -> Terms {
@@ -198,7 +198,7 @@ async fn id_that_fits_no_key_is_refused_before_the_charge() {
     let world = World::new(&[]);
     for id in [String::new(), ":".repeat(13_108)] {
         let error = world.survivor.top_up(terms(USER, &id, 500, "visa")).await.unwrap_err();
-        assert!(error.is::<InvalidId>(), "{error}");
+        assert!(error.is::<Invalid>(), "{error}");
     }
     world.survivor.top_up(terms(USER, &":".repeat(255), 500, "visa")).await.unwrap();
     assert_eq!(world.accounts().await, (vec![500], 500));
@@ -358,7 +358,7 @@ async fn unreadable_request_alerts_and_an_outage_does_not() {
     let world = World::new(&[Trouble::LostReply]);
     assert_eq!(world.top_up().await, None);
     world.store.inject(Fault::outage());
-    world.victim.pay_or_alert(USER, ID).await.unwrap_err();
+    world.victim.finish(USER, ID).await.unwrap_err();
     assert_eq!(take_alerts(), 0);
 
     world.store.heal();
@@ -373,8 +373,9 @@ async fn close_waits_for_a_late_booking_and_believes_the_provider() {
     let world = World::new(&[Trouble::BooksAfter(MAX_AGE * 2)]);
     assert_eq!(world.top_up().await, None);
     pass(MAX_AGE * 2 - PERIOD).await;
-    world.survivor.close_manually(USER, ID, Outcome::Declined).await.expect_err("it is too young");
-    pass(PERIOD).await;
+    let error = world.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap_err();
+    assert_eq!(error.to_string(), "a charge may still be booked; try again in 5 min");
+    pass(secs(5 * 60)).await;
     assert_eq!(world.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap(), CHARGED);
     world.assert_paid_once().await;
 }
@@ -444,12 +445,16 @@ async fn payers_credit_another_account_under_its_hash_tag() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn alert_has_the_reference_that_the_provider_knows() {
+async fn alert_has_the_reference_and_the_call_that_has_failed() {
     let world = World::new(&[Trouble::BooksAfter(KEY_LIFE)]);
+    world.books().search_hangs = true;
     assert_eq!(world.top_up().await, None);
     world.sweep_after(ALERT_AGE).await;
-    let reference = world.survivor.load(USER, ID).await.unwrap().reference;
-    assert!(take_errors().contains(&reference));
+    let reference = world.survivor.requests.load(USER, ID).await.unwrap().reference;
+    let alert = take_errors();
+    assert!(alert.contains(&reference), "{alert}");
+    assert!(alert.contains("cannot search for the charge: the call has not ended"), "{alert}");
+    assert_eq!(alert.contains("cannot charge the card: 409"), HAS_KEYS, "{alert}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,7 +6,12 @@ fn terms(user: &str, id: &str, cents: u64, card: &str) -> Terms {
     Terms { user, id, wallet, sku, quantity: 2, cents, card }
 }
 
+async fn set_price(world: &World, cents: u32) {
+    world.survivor.client.versioned("price:mug").overwrite(&cents).await.unwrap();
+}
+
 async fn fill(world: &World, left: u32) {
+    set_price(world, 250).await;
     world.survivor.client.versioned("{mug}:stock").overwrite(&left).await.unwrap();
 }
 
@@ -14,6 +19,45 @@ async fn fill(world: &World, left: u32) {
 async fn left_and_charges(world: &World) -> (u32, usize) {
     let stock = world.survivor.client.versioned("{mug}:stock").read().await.unwrap();
     (stock.unwrap().value, world.books().amounts().len())
+}
+
+#[tokio::test(start_paused = true)]
+async fn service_sets_the_price_whatever_the_customer_offers() {
+    let world = World::new(&[]);
+    fill(&world, 50).await;
+    world.survivor.top_up(Terms { quantity: 40, ..terms(USER, ID, 1, "visa") }).await.unwrap();
+    assert_eq!(world.books().amounts(), [40 * 250]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_after_a_change_of_the_price_pays_the_first_price() {
+    let world = World::new(&[Trouble::TooManyRequests]);
+    fill(&world, 5).await;
+    assert_eq!(world.top_up().await, None);
+    set_price(&world, 300).await;
+    let larger = world.victim.top_up(Terms { quantity: 3, ..terms(USER, ID, 0, "visa") }).await;
+    assert!(larger.unwrap_err().is::<RequestChanged>());
+    assert_eq!(world.top_up().await, Some(CHARGED));
+    world.survivor.top_up(terms(USER, "next", 0, "visa")).await.unwrap();
+    assert_eq!(world.books().amounts(), [500, 600]);
+
+    // The receipt also outlives the item.
+    let price = world.survivor.client.versioned::<u32>("price:mug");
+    price.remove(price.read().await.unwrap().unwrap().version).await.unwrap();
+    assert_eq!(world.top_up().await, Some(CHARGED));
+}
+
+#[tokio::test(start_paused = true)]
+async fn order_of_nothing_or_of_an_unknown_item_is_refused() {
+    let world = World::new(&[]);
+    fill(&world, 5).await;
+    for (sku, quantity) in [("mug".into(), 0), ("cup".into(), 1), ("m".repeat(70_000), 1)] {
+        let order = Terms { sku, quantity, ..terms(USER, ID, 500, "visa") };
+        let error = world.survivor.top_up(order).await.unwrap_err();
+        assert!(error.is::<Invalid>(), "{error}");
+    }
+    assert_eq!(left_and_charges(&world).await, (5, 0));
+    assert_eq!(world.top_up().await, Some(CHARGED), "no refused order is stored");
 }
 
 #[cfg(feature = "large")]
@@ -56,9 +100,10 @@ async fn reservation_before_the_run_is_found_by_nobody() {
 #[tokio::test(start_paused = true)]
 async fn refusal_holds_for_a_late_run_after_a_delivery() {
     let world = World::new(&[]);
+    fill(&world, 1).await;
     assert_eq!(world.top_up().await, Some(Outcome::SoldOut));
     fill(&world, 2).await;
-    let request = world.victim.load(USER, ID).await.unwrap();
+    let request = world.victim.requests.load(USER, ID).await.unwrap();
     let late = world.victim.reserve(&request.terms, &request.reference).await.unwrap();
     assert_eq!((late, left_and_charges(&world).await), (Some(Outcome::SoldOut), (2, 0)));
     assert_eq!(world.survivor.top_up(terms(USER, "next", 500, "visa")).await.unwrap(), CHARGED);
@@ -84,7 +129,8 @@ fn order_meets_the_ordinary_events() {
     meet_events(LIMITS, async |fleet| {
         let stock = fleet.store.client().versioned::<u64>("{mug}:stock");
         stock.create(&1000).await.unwrap();
-        let charges = pay_all(fleet).await;
+        fleet.store.client().versioned("price:mug").create(&1).await.unwrap();
+        let charges = pay_all(fleet).await / 2; // Each order has two mugs of one cent.
         // A pending order keeps its items until a person closes it.
         let pending = u64::from(crate::recipes::ordinary::BAD_JOBS.contains(&fleet.event));
         assert_eq!(stock.read().await.unwrap().unwrap().value, 1000 - 2 * (charges + pending));

@@ -2,12 +2,10 @@
 
 #[path = "backlog.rs"]
 mod backlog;
-#[path = "../../../../../../examples/wallet/src/fulfil.rs"]
-mod fulfil;
-#[path = "../../../../../../examples/wallet/src/pay.rs"]
-mod pay;
-#[path = "../../../../../../examples/wallet/src/terms.rs"]
-mod terms;
+#[path = "requests.rs"]
+mod requests;
+#[path = "../../../../../../examples/wallet/src/wallets.rs"]
+mod wallets;
 
 /// Whether the recipe needs a bank that honours idempotency keys.
 const HAS_KEYS: bool = true;

@@ -1,11 +1,12 @@
 //! The wallet for a provider without idempotency keys.
+#![expect(dead_code, reason = "the variant replaces some of the shipped methods")]
 
-#[path = "../../../../../../examples/wallet/src/fulfil.rs"]
-mod fulfil;
+#[path = "requests.rs"]
+mod requests;
+#[path = "../../../../../../examples/wallet/src/wallets.rs"]
+mod shipped;
 #[path = "variants/without_keys.rs"]
-mod pay;
-#[path = "../../../../../../examples/wallet/src/terms.rs"]
-mod terms;
+mod wallets;
 
 /// Whether the recipe needs a bank that honours idempotency keys.
 const HAS_KEYS: bool = false;

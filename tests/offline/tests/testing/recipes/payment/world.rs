@@ -1,36 +1,24 @@
 // What each variant needs: the wallet's other files, and two instances on one store.
 
-#[path = "../../../../../../examples/wallet/src/alert.rs"]
-mod alert;
 #[path = "bank.rs"]
 mod bank;
-#[path = "../../../../../../examples/wallet/src/charge.rs"]
-mod charge;
-#[path = "../../../../../../examples/wallet/src/close.rs"]
-mod close;
-#[path = "../../../../../../examples/wallet/src/limits.rs"]
-mod limits;
-#[path = "request.rs"]
-mod request;
-#[path = "../../../../../../examples/wallet/src/sweep.rs"]
-mod sweep;
-#[path = "../../../../../../examples/wallet/src/wallets.rs"]
-mod wallets;
+#[path = "../../../../../../examples/wallet/src/recovery.rs"]
+mod recovery;
 
 use std::{pin::Pin, time::Duration};
 
 use anyhow::Result;
 use tairlock::{
-    Confirm, KeyBuilder,
+    Confirm,
     testing::{Fault, TestStore},
 };
 use tokio::time::timeout;
 
 use self::{
     bank::Bank,
-    limits::{ALERT_AGE, MAX_AGE},
-    terms::{Outcome, Terms},
-    wallets::Wallets,
+    recovery::Recovery,
+    requests::{Invalid, Outcome, RequestChanged, Terms},
+    wallets::{ALERT_AGE, MAX_AGE, Wallets},
 };
 use super::provider::{Books, HOP, KEY_LIFE, Provider, Trouble};
 use crate::{
@@ -73,11 +61,11 @@ impl World {
         store.replicate();
         store.check_slots();
         provider.books().honours_keys = HAS_KEYS;
-        let [victim, survivor] = ["victim", "survivor"].map(|name| Wallets {
-            client: store.machine_with(name, |client| {
+        let [victim, survivor] = ["victim", "survivor"].map(|name| {
+            let client = store.machine_with(name, |client| {
                 client.ttl(secs(30)).confirm(confirm).confirm_writes(false)
-            }),
-            bank: Bank(provider.clone()),
+            });
+            Wallets::new(client, Bank(provider.clone()))
         });
         Self { store, victim, survivor }
     }
@@ -126,9 +114,7 @@ impl World {
     }
 
     async fn balance(&self, user: &str) -> u64 {
-        let key = KeyBuilder::new().literal("{").value(user).literal("}:wallet");
-        let wallet = self.survivor.client.versioned(key).read().await.unwrap();
-        wallet.map_or(0, |wallet| wallet.value)
+        self.survivor.balance(user).await.unwrap()
     }
 
     /// Returns the amounts that the bank has charged, and the user's balance.
@@ -182,7 +168,15 @@ impl World {
 impl Wallets {
     /// Does what the tutorial asks of a webhook, which knows only the charge's metadata.
     async fn webhook(&self, user: &str, id: &str, outcome: Outcome) -> Result<Outcome> {
-        self.fulfil(&self.load(user, id).await?, outcome).await
+        self.fulfil(&self.requests.load(user, id).await?, outcome).await
+    }
+
+    async fn sweep(&self) -> Result<()> {
+        Recovery { wallets: self.clone() }.sweep().await
+    }
+
+    async fn close_manually(&self, user: &str, id: &str, stated: Outcome) -> Result<Outcome> {
+        Recovery { wallets: self.clone() }.close_manually(user, id, stated).await
     }
 }
 
@@ -190,7 +184,7 @@ impl Wallets {
 async fn pay_all(fleet: &Fleet) -> u64 {
     let provider = Provider::default();
     provider.books().honours_keys = HAS_KEYS;
-    let wallets = |client| Wallets { client, bank: Bank(provider.clone()) };
+    let wallets = |client| Wallets::new(client, Bank(provider.clone()));
     let load = fleet.deliver_all(async |client, job| {
         wallets(client).top_up(terms("ada", &job.to_string(), 1, "visa")).await.map(drop)
     });

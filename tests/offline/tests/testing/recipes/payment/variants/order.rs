@@ -1,15 +1,12 @@
 //! The `pay` and the `fulfil` of the order in `docs/tutorial/payment.md`.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use serde::{Deserialize, Serialize};
 use tairlock::{optimistic_retry, run_once};
 
-use super::{
-    limits::{MAX_AGE, PATIENCE},
-    request::Request,
-    terms::{Outcome, Terms},
-    wallets::Wallets,
-};
+use super::requests::{Outcome, PATIENCE, Request, Terms};
+
+include!("wallets.rs");
 
 impl Wallets {
     #[run_once(
@@ -21,18 +18,20 @@ impl Wallets {
         on_cancel = finish_on_clone,
         attempt = attempt
     )]
-    pub(crate) async fn pay(&self, user: String, id: String) -> Result<Outcome> {
-        let request = self.load(&user, &id).await?;
+    async fn pay(&self, user: String, id: String) -> Result<Outcome> {
+        let request = self.requests.load(&user, &id).await?;
         if let Some(outcome) = request.outcome {
             return Ok(outcome);
         }
         let outcome = if request.age() < MAX_AGE {
             attempt.mark_unknown(); // From here on, an error leaves the payment to the sweep.
             if let Some(refusal) = self.reserve(&request.terms, &request.reference).await? {
-                return self.store_outcome(&user, &id, refusal).await;
+                return self.requests.store_outcome(&user, &id, refusal).await;
             }
             match self.charge(&request).await {
-                Err(error) if attempt.is_rerun() => self.look_up(&request).await.context(error)?,
+                Err(error) if attempt.is_rerun() => {
+                    self.look_up(&request).await.context(format!("{error:#}"))?
+                }
                 answer => answer?,
             }
         } else {
@@ -83,7 +82,7 @@ impl Wallets {
         {
             tracing::error!(user, id, cents, is_sold, "a charge differs from its order");
         }
-        self.store_outcome(user, id, outcome).await
+        self.requests.store_outcome(user, id, outcome).await
     }
 
     #[optimistic_retry(

@@ -1,14 +1,12 @@
 //! The `pay` without idempotency keys of `docs/tutorial/payment.md`.
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use tairlock::run_once;
 
-use super::{
-    limits::{MAX_AGE, PATIENCE},
-    terms::Outcome,
-    wallets::Wallets,
-};
+use super::requests::{Outcome, PATIENCE, Request, Terms};
 use crate::recipes::refusal::is_refusal;
+
+include!("wallets.rs");
 
 impl Wallets {
     #[run_once(
@@ -20,8 +18,8 @@ impl Wallets {
         on_cancel = finish_on_clone,
         attempt = attempt
     )]
-    pub(crate) async fn pay(&self, user: String, id: String) -> Result<Outcome> {
-        let request = self.load(&user, &id).await?;
+    async fn pay(&self, user: String, id: String) -> Result<Outcome> {
+        let request = self.requests.load(&user, &id).await?;
         if let Some(outcome) = request.outcome {
             return Ok(outcome);
         }

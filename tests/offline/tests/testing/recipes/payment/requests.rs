@@ -1,4 +1,4 @@
-//! The wallet's `Request`, which ages on the virtual clock.
+//! The wallet's requests, which age on the virtual clock.
 
 /// Hides the real `std` from the included file.
 mod std {
@@ -9,4 +9,4 @@ mod std {
     }
 }
 
-include!("../../../../../../examples/wallet/src/request.rs");
+include!("../../../../../../examples/wallet/src/requests.rs");
