@@ -34,7 +34,7 @@ pub(crate) async fn list(
     }
     // The client comes first, because it explains a wrong address better than a failed scan does.
     let sources = connect_sources(target).await?;
-    let keys = find(arguments, target).await?;
+    let keys = find(arguments, target, &sources).await?;
     let progress = Progress::new();
     let queries = keys.iter().flat_map(|key| sources.iter().map(move |source| (key, source)));
     let mut statuses = stream::iter(queries)
@@ -77,11 +77,12 @@ pub(crate) async fn list(
 async fn find(
     arguments: &LsArguments,
     target: &TargetArguments,
+    sources: &[Source],
 ) -> anyhow::Result<BTreeSet<Vec<u8>>> {
     let (prefix, progress) = (target.prefix.as_bytes(), Progress::new());
     let pattern = [&literal(prefix)[..], arguments.pattern.as_encoded_bytes()].concat();
     let mut found = BTreeSet::new();
-    for mut node in Deployment::new(target)?.connect_nodes(target).await? {
+    for mut node in Deployment::new(target)?.among(sources).connect_nodes(target).await? {
         let mut cursor = SCAN_START;
         loop {
             let (next, keys) = parse_scan(node.send(&scan(cursor, &pattern)).await?.pop())?;

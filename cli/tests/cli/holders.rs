@@ -197,12 +197,18 @@ fn watch_outlasts_unknown_replies_unless_it_begins_with_one() {
     assert!(line.ends_with("job: free, 0 waiting"), "{line}");
 }
 
-/// It took the only server that it could reach for the whole quorum.
+/// `ls` failed while any server was down, and `watch` took the only one left for the whole quorum.
 #[test]
-fn watch_takes_no_minority_for_a_free_lock() {
+fn quorum_in_an_outage_is_listed_but_no_minority_shows_a_free_lock() {
     let mut servers = [(); 3].map(|()| Server::redis7().start().expect("a server"));
     let cli = Cli::of(&Endpoint::Quorum(servers.iter().map(Server::url).collect()));
-    servers[1..].iter_mut().for_each(Server::kill);
+    servers[1].kill();
+    assert_eq!(cli.output(&["run", "held", "--min-hold", "10m", "true"]).code, Some(0));
+    let listed = cli.output(&["ls", "--json"]);
+    let reached = [0, 2].map(|at| json!(["held", servers[at].addr()]));
+    assert_eq!(fields(&json!(listed.json()), ["key", "server"]), json!(reached));
+    assert_eq!(listed.stderr.matches("cannot connect").count(), 1, "{listed:?}");
+    servers[2].kill();
     let watch = cli.output(&["watch", "job", "--until-free"]);
     assert!(watch.code == Some(125) && watch.stderr.contains("most servers"), "{watch:?}");
 }
