@@ -2,10 +2,11 @@
 
 use std::ffi::OsStr;
 
+use anyhow::anyhow;
 use tairlock::Error;
 use tairlock_core::{key::escape::unescape, once::RECORD_SUFFIX};
 
-use crate::output::{is_interactive, report, shown};
+use crate::output::{is_interactive, is_wrong_type, report, shown};
 
 /// Returns the other key that is printed as `typed`, if that has escapes.
 pub(crate) fn printed_key(typed: &OsStr) -> Option<Vec<u8>> {
@@ -40,13 +41,23 @@ pub(crate) fn explain_missing(command: &str, key: &[u8], prefix: &str) {
             "`{command}` takes keys, and no patterns; `tairlock ls{records} PATTERN` lists the keys"
         ));
     }
-    if let Some(work) = key.strip_suffix(RECORD_SUFFIX).filter(|_| command != "get") {
-        report(&format!(
-            "that is the key of a record; `{command}` takes the key of the work, \"{}\"",
-            shown(work)
-        ));
+    if let Some(hint) = record_hint(command, key).filter(|_| command != "get") {
+        report(&hint);
     }
     explain_prefix(key, prefix);
+}
+
+/// Returns `error`, or the mistake behind it if `command` has met a record in place of a lock.
+pub(crate) fn explain_error(command: &str, key: &[u8], error: Error) -> anyhow::Error {
+    match record_hint(command, key) {
+        Some(hint) if is_wrong_type(&error) => anyhow!(hint),
+        _ => error.into(),
+    }
+}
+
+fn record_hint(command: &str, key: &[u8]) -> Option<String> {
+    let work = shown(key.strip_suffix(RECORD_SUFFIX)?);
+    Some(format!("that is the key of a record; `{command}` takes the key of the work, \"{work}\""))
 }
 
 /// Reports that a key or a pattern without a match may have its prefix twice, or not at all.

@@ -10,7 +10,7 @@ use crate::{
     arguments::{ForgetArguments, TargetArguments, run_id},
     deployment::connect,
     exit_code,
-    keys::{explain_missing, look_up},
+    keys::{explain_error, explain_missing, look_up},
     output::{OnceSummary, key_field, print, print_json, shown},
 };
 
@@ -79,7 +79,8 @@ async fn forget_each(
         let found = match found {
             Ok(found) => found,
             Err(error) => {
-                code = report_in_progress(&key, error, json)?;
+                code = report_in_progress(&key, error, json)
+                    .map_err(|error| explain_error("forget", &key, error))?;
                 continue;
             }
         };

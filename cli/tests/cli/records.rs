@@ -187,6 +187,10 @@ fn key_from_a_log_gets_a_hint() {
     }
     assert!(stderr("inspect", "order:*").contains("no patterns"));
     assert!(stderr("inspect", "order:9:tairlock:once").contains("inspect \"order:9\""));
+    for command in ["forget", "forget --unknown", "release -f", "release -fy", "watch"] {
+        let hint = stderr(command, "order:9:tairlock:once");
+        assert!(hint.contains("takes the key of the work, \"order:9\""), "{command}: {hint}");
+    }
     assert_eq!(stderr("inspect", "order:9"), "");
     assert_eq!(
         states(&cli, &["ls", "--once", "--prefix", "billing:"]),
