@@ -40,7 +40,8 @@ impl LockAll {
     /// On a quorum and with `confirm`, each lock takes a request of its own, also after the end of the wait.
     ///
     /// # Errors
-    /// As [`Lock::acquire`](crate::Lock::acquire), for the first lock that was not acquired; those acquired before it are released.
+    /// As [`Lock::acquire`](crate::Lock::acquire), for the first lock that was not acquired.
+    /// The other locks are released, possibly a moment after the call returns.
     /// [`Error::Lost`] if a lease was lost during the wait for another lock.
     ///
     /// # Cancel safety
@@ -50,6 +51,9 @@ impl LockAll {
     }
 
     /// Acquires all locks if all are free now. `Ok(None)` means that another holder has one of them.
+    ///
+    /// The free ones are then released, possibly a moment after the call returns. Until then,
+    /// another client finds them busy.
     ///
     /// # Errors
     /// As [`LockAll::acquire`], but never [`Error::Busy`], [`Error::TimedOut`] or [`Error::WouldDeadlock`].
