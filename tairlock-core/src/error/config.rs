@@ -1,6 +1,6 @@
 //! [`ConfigError`]: invalid input, rejected before a command is sent.
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 use crate::token::permits::LockKind;
 
@@ -96,10 +96,7 @@ pub enum ConfigError {
         most: Duration,
     },
     /// The quorum is at most half of the servers, which is unsafe, or more than all of them.
-    #[error(
-        "{needed} of {nodes} servers are not a quorum; pass a `quorum_size` of more than half of them, and of no more \
-         than all"
-    )]
+    #[error(fmt = not_a_quorum)]
     Quorum {
         /// The number of servers that must agree.
         needed: usize,
@@ -260,6 +257,17 @@ pub enum ConfigError {
         "the default client is already set; set it once, at start-up, and name other clients with `using = …`"
     )]
     DefaultAlreadySet,
+}
+
+fn not_a_quorum(needed: &usize, nodes: &usize, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    if *nodes == 0 {
+        return f.write_str("the quorum has no servers; pass the address of each");
+    }
+    write!(
+        f,
+        "{needed} of {nodes} servers are not a quorum; pass a `quorum_size` of more than half of \
+         them, and of no more than all"
+    )
 }
 
 impl ConfigError {

@@ -108,9 +108,12 @@ fn root_cause_of_a_conflict_is_a_conflict() {
 }
 
 #[test]
-fn missing_or_unreadable_authorities_get_their_remedies() {
+fn missing_or_unreadable_certificates_get_their_remedies() {
     for (cause, remedy) in [
         ("a:1: invalid peer certificate: UnknownIssuer", "`ca-certificates`"),
+        ("a:1: invalid peer certificate: UnknownIssuer", "by `certificates`"),
+        ("a:1: received fatal alert: CertificateRequired", "by `certificates`"),
+        ("a:1: received fatal alert: CertificateRequired", "`TAIRLOCK_CERT` and"),
         ("a:1: failed to read PEM from file: denied at 'ca-certificates.crt'", "`SSL_CERT_FILE`"),
     ] {
         let text = failed(Operation::Connect, Unreachable, cause).to_string();

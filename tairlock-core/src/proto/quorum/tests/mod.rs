@@ -32,6 +32,11 @@ fn quorum_requires_a_majority() {
     }
     assert_eq!(Quorum::new(4, None).unwrap().needed(), 3);
     assert_eq!(Quorum::new(1, None).unwrap().needed(), 1);
+    let refusal = |nodes, needed| Quorum::new(nodes, needed).unwrap_err().to_string();
+    assert_eq!(refusal(0, None), "the quorum has no servers; pass the address of each");
+    assert!(
+        refusal(4, Some(2)).starts_with("2 of 4 servers are not a quorum; pass a `quorum_size`")
+    );
 }
 
 #[test]
