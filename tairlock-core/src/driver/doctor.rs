@@ -31,7 +31,7 @@ pub async fn doctor(client: &ClientCore) -> Result<Report, Error> {
 /// # Errors
 /// As `Client::doctor`, also if only one primary cannot be reached.
 pub async fn doctor_reports(client: &ClientCore) -> Result<Vec<Report>, Error> {
-    let Some(mut primaries) = primaries(client).await?.filter(|it| !it.is_empty()) else {
+    let Some(mut primaries) = primaries(client).await? else {
         return Ok(vec![doctor(client).await?]);
     };
     primaries.sort_by(|one, other| one.address.cmp(&other.address));
