@@ -169,6 +169,18 @@ fn part_of_a_label_releases_nobody_and_gets_a_hint() {
 }
 
 #[test]
+fn named_holder_releases_nobody_if_the_holders_cannot_be_read() {
+    let server = Server::redis7().user("ops on >example ~* &* +@all -@scripting -pttl");
+    let server = server.start().expect("a server");
+    let cli = Cli::new(&server.url());
+    let _holder = cli.hold(&["job", "--label", "web-1"]);
+    let operator = Cli::new(&format!("redis://ops:example@{}", server.addr()));
+    let refused = operator.output(&["release", "-fy", "job", "--holder", "web-2"]);
+    assert!(refused.code == Some(125) && refused.stderr.contains("NOPERM"), "{refused:?}");
+    assert_eq!(inspect(&cli, "job")["held"], true);
+}
+
+#[test]
 fn watch_outlasts_an_outage() {
     let (mut server, cli) = server();
     let watch = cli.start_with_errors(&["watch", "job", "--interval", "20ms"]);

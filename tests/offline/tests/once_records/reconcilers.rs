@@ -1,7 +1,7 @@
 //! A reconciliation settles only the run that its caller has examined.
 
 use tairlock::{
-    Once, OnceRun, OnceStatus, Operation,
+    Error, LossReason, Once, OnceRun, OnceStatus, Operation,
     testing::{Fault, TestStore},
 };
 
@@ -80,6 +80,30 @@ async fn rerun_that_ends_during_the_wait_is_refused() {
     interrupt(&once.rerun_unknown(true)).await;
     store.advance(secs(3)).await;
     assert_unknown(forgotten.await.unwrap());
+}
+
+/// The run has lost its lock, and records its end between the reconciler's read and its write.
+#[tokio::test]
+async fn reconciler_that_a_late_end_overtakes_is_refused() {
+    for resolves in [false, true] {
+        let store = TestStore::new();
+        let (client, operator) = (store.client(), store.machine("operator").once::<u32>("k"));
+        store.inject(Fault::slow(ms(200)).on("bank").during(Operation::Read));
+        let running = tokio::spawn(async move {
+            let body = async |_| client.versioned::<u32>("bank").read().await.and(Outcome::Ok(7));
+            client.once("k").run(body).await
+        });
+        store.advance(ms(100)).await;
+        store.lose("k", LossReason::KeyMissing);
+        let run = run_of(&operator).await;
+        store.inject(Fault::slow(ms(300)).from_machine("operator").during(Operation::Read));
+        let settled = match resolves {
+            true => store.run(operator.resolve_run(&run, &1)).await,
+            false => store.run(operator.forget_run(&run)).await,
+        };
+        assert!(settled.as_ref().is_err_and(Error::is_busy), "{settled:?}");
+        assert_eq!((running.await.unwrap().unwrap(), next_caller(&store).await.unwrap()), (7, 7));
+    }
 }
 
 /// Generic code failed with E0277, because these futures held an `Option<&T>`.
