@@ -9,7 +9,10 @@ use std::thread;
 use std::time::Duration;
 
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, test_kill_process, waitpid};
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, kill_process, test_kill_process, waitid,
+    waitpid,
+};
 
 use crate::real_time::poll_for;
 
@@ -58,6 +61,12 @@ pub(crate) fn signal(pid: u32, signal: Signal) -> io::Result<()> {
 pub(crate) fn wait(child: &mut Child, bound: Duration) -> io::Result<bool> {
     let ended = poll_for(bound, || child.try_wait().transpose().ok_or(()));
     Ok(ended.ok().transpose()?.is_some())
+}
+
+/// Returns whether `child` has ended, and nobody has waited for that.
+pub(crate) fn is_zombie(child: &Child) -> bool {
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    matches!(waitid(WaitId::Pid(Pid::from_child(child)), options), Ok(Some(_)))
 }
 
 /// Returns whether a process has this ID.

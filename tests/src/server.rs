@@ -162,6 +162,11 @@ impl Server {
         self.journal.text()
     }
 
+    /// Returns whether it has ended without a call of [`stop`](Self::stop) or [`kill`](Self::kill).
+    pub(crate) fn has_died(&self) -> bool {
+        process::is_zombie(&self.child)
+    }
+
     /// A plain blocking RESP2 connection of the default user, for assertions.
     ///
     /// # Panics

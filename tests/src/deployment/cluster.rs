@@ -47,7 +47,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`Error`], if that takes more than 30 s.
+    /// [`Error`], if that takes more than 120 s.
     pub fn start(with: impl Fn() -> Builder) -> Result<Self, Error> {
         Self::form(with, false)
     }
@@ -56,7 +56,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`Error`], if that takes more than 30 s.
+    /// [`Error`], if that takes more than 120 s.
     pub fn proxied(with: impl Fn() -> Builder) -> Result<Self, Error> {
         Self::form(with, true)
     }
@@ -67,6 +67,9 @@ impl Cluster {
         let node = |_| {
             with()
                 .cluster()
+                // Without this, Redis 7.0 asks the socket for the address of a node that meets it,
+                // and aborts if that node has given up a slow handshake by then.
+                .config(["cluster-announce-ip", "127.0.0.1"])
                 // A dead primary is replaced in about 5 s.
                 .config(["cluster-node-timeout", &node_timeout.to_string()])
                 .config(["cluster-replica-validity-factor", "0"])
@@ -119,7 +122,7 @@ impl Cluster {
         for ((at, link), id) in links.iter_mut().enumerate().skip(PRIMARIES).zip(&ids) {
             // Refused until the primary is known. Both nodes may have dropped their first handshake.
             let mut met = Instant::now();
-            wait_until("a node knows its primary", || {
+            wait_until(&self.nodes, "a node knows its primary", || {
                 if met.elapsed() > MEET_AGAIN {
                     self.meet_others(at, link).map_err(|error| error.to_string())?;
                     met = Instant::now();
@@ -171,9 +174,9 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`Error::NotReady`], if none does in 30 s.
+    /// [`Error::NotReady`], if none does in 120 s.
     pub fn owner(&self, key: &[u8]) -> Result<usize, Error> {
-        wait_until("a node serves the key", || {
+        wait_until(&self.nodes, "a node serves the key", || {
             let mut seen = String::from("no node is up");
             for (at, node) in self.nodes.iter().enumerate() {
                 let Some(mut link) = up(node) else { continue };
@@ -205,42 +208,50 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`Error::NotReady`] after 30 s.
+    /// [`Error::NotReady`] after 120 s.
     pub fn await_whole(&self) -> Result<(), Error> {
         let running: Vec<_> =
             self.nodes.iter().enumerate().filter(|(_, node)| up(node).is_some()).collect();
         for (at, node) in &running {
             let mut link = node.cli();
             let mut met = Instant::now();
-            wait_until(&format!("the node on port {} sees a whole cluster", node.port()), || {
-                let reply: String =
-                    cluster(&["INFO"]).query(&mut link).map_err(|e| e.to_string())?;
-                let state = field(&reply, "cluster_state");
-                let whole = state == "ok" && field(&reply, "cluster_slots_ok") == SLOTS.to_string();
-                if !whole {
-                    return Err(reply);
-                }
-                if running.len() < NODES {
-                    return Ok(());
-                }
-                let seen = nodes_seen_by(&mut link)?;
-                let primaries = seen.iter().filter(|node| node.primary).count();
-                let known = (primaries, seen.len());
-                let reply: String =
-                    cmd("INFO").arg("replication").query(&mut link).map_err(|e| e.to_string())?;
-                let follows = field(&reply, "role") == "master"
-                    || field(&reply, "master_link_status") == "up";
-                let ready = known == (PRIMARIES, NODES) && follows;
-                // Two nodes that meet each other at the same time may both drop the other one.
-                if !ready && met.elapsed() > MEET_AGAIN {
-                    self.meet_others(*at, &mut link).map_err(|error| error.to_string())?;
-                    met = Instant::now();
-                }
-                ready.then_some(()).ok_or_else(|| {
-                    let nodes: String = cluster(&["NODES"]).query(&mut link).unwrap_or_default();
-                    format!("{known:?} primaries and nodes; {reply}\n{nodes}")
-                })
-            })?;
+            wait_until(
+                &self.nodes,
+                &format!("the node on port {} sees a whole cluster", node.port()),
+                || {
+                    let reply: String =
+                        cluster(&["INFO"]).query(&mut link).map_err(|e| e.to_string())?;
+                    let state = field(&reply, "cluster_state");
+                    let whole =
+                        state == "ok" && field(&reply, "cluster_slots_ok") == SLOTS.to_string();
+                    if !whole {
+                        return Err(reply);
+                    }
+                    if running.len() < NODES {
+                        return Ok(());
+                    }
+                    let seen = nodes_seen_by(&mut link)?;
+                    let primaries = seen.iter().filter(|node| node.primary).count();
+                    let known = (primaries, seen.len());
+                    let reply: String = cmd("INFO")
+                        .arg("replication")
+                        .query(&mut link)
+                        .map_err(|e| e.to_string())?;
+                    let follows = field(&reply, "role") == "master"
+                        || field(&reply, "master_link_status") == "up";
+                    let ready = known == (PRIMARIES, NODES) && follows;
+                    // Two nodes that meet each other at the same time may both drop the other one.
+                    if !ready && met.elapsed() > MEET_AGAIN {
+                        self.meet_others(*at, &mut link).map_err(|error| error.to_string())?;
+                        met = Instant::now();
+                    }
+                    ready.then_some(()).ok_or_else(|| {
+                        let nodes: String =
+                            cluster(&["NODES"]).query(&mut link).unwrap_or_default();
+                        format!("{known:?} primaries and nodes; {reply}\n{nodes}")
+                    })
+                },
+            )?;
         }
         Ok(())
     }
@@ -249,7 +260,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`Error`], if that takes more than 30 s.
+    /// [`Error`], if that takes more than 120 s.
     pub fn kill_owner(&mut self, key: &[u8]) -> Result<(usize, usize), Error> {
         let old = self.owner(key)?;
         self.nodes[old].kill();
@@ -262,7 +273,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`Error`], if that takes more than 30 s.
+    /// [`Error`], if that takes more than 120 s.
     pub fn failover(&self, key: &[u8]) -> Result<(usize, usize), Error> {
         let old = self.owner(key)?;
         let id: String = cluster(&["MYID"]).query(&mut self.nodes[old].cli())?;
@@ -270,11 +281,11 @@ impl Cluster {
             let nodes = cluster(&["NODES"]).query::<String>(&mut node.cli());
             nodes.is_ok_and(|nodes| nodes.contains(&format!("myself,slave {id}")))
         };
-        let new = wait_until("the node has a replica", || {
+        let new = wait_until(&self.nodes, "the node has a replica", || {
             self.nodes.iter().position(follows_it).ok_or_else(|| "none".into())
         })?;
         let mut asked: Option<Instant> = None;
-        wait_until("the replica serves the key", || {
+        wait_until(&self.nodes, "the replica serves the key", || {
             let owner = self.owner(key).map_err(|error| error.to_string())?;
             if owner == new {
                 return Ok(());
@@ -288,7 +299,7 @@ impl Cluster {
         })?;
         let slot = cluster(&["KEYSLOT"]).arg(key).query(&mut self.nodes[new].cli())?;
         for mut link in self.nodes.iter().filter_map(up) {
-            wait_until("every node names the new primary", || {
+            wait_until(&self.nodes, "every node names the new primary", || {
                 self.is_owner(&mut link, new, slot).then_some(()).ok_or_else(|| "another".into())
             })?;
         }
@@ -359,7 +370,7 @@ impl Cluster {
     ///
     /// If there are not so many nodes.
     pub fn begin_move(&self, slot: u16, to: usize) -> Result<usize, Error> {
-        let from = wait_until("an owner of the slot", || {
+        let from = wait_until(&self.nodes, "an owner of the slot", || {
             let mut nodes = self.nodes.iter().enumerate();
             let owner = nodes.position(|(at, node)| {
                 up(node).is_some_and(|mut link| self.is_owner(&mut link, at, slot))

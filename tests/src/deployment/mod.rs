@@ -30,6 +30,14 @@ pub enum Error {
     /// A server refused what the others need of it.
     #[error("a server refused a command of the fixture: {0}")]
     Refused(#[from] redis::RedisError),
+    /// A server has ended, although no test has ended it.
+    #[error("the server on port {port} has died; its log:\n{log}")]
+    Died {
+        /// The server's port.
+        port: u16,
+        /// The server's log.
+        log: String,
+    },
     /// The deployment did not reach the expected state in time.
     #[error("not within {bound:?}: {what}; last seen: {seen}")]
     NotReady {

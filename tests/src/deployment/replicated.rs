@@ -22,7 +22,7 @@ impl Replicated {
     ///
     /// # Errors
     ///
-    /// [`Error`], if one does not start or follow in 30 s.
+    /// [`Error`], if one does not start or follow in 120 s.
     pub fn start(with: impl Fn() -> Builder, replicas: usize) -> Result<Self, Error> {
         // What was written before a replica was there is sent with the rest, however short the link was cut.
         let primary = with().config(["repl-backlog-size", "16mb"]).start()?;
@@ -88,25 +88,32 @@ impl Replicated {
     ///
     /// # Errors
     ///
-    /// [`Error::NotReady`] after 30 s.
+    /// [`Error::NotReady`] after 120 s.
     pub fn await_sync(&self) -> Result<(), Error> {
         let mut primary = self.primary.cli();
         for (at, replica) in self.replicas.iter().enumerate() {
             let mut replica = replica.cli();
-            wait_until(&format!("replica {at} in sync"), || {
-                let reply = replication(&mut replica)?;
-                let reached = field(&reply, "slave_repl_offset");
-                let link = field(&reply, "master_link_status");
-                let wanted = replication(&mut primary)?;
-                // The primary learns later than the replica that the first copy is complete.
-                if wanted.matches(",state=").count() != wanted.matches(",state=online").count() {
-                    return Err(wanted);
-                }
-                let wanted = field(&wanted, "master_repl_offset");
-                let number = |text: &str| text.parse::<i64>().unwrap_or(-1);
-                let synced = link == "up" && number(reached) >= number(wanted);
-                synced.then_some(()).ok_or_else(|| format!("link {link}, {reached} of {wanted}"))
-            })?;
+            wait_until(
+                [&self.primary, &self.replicas[at]],
+                &format!("replica {at} in sync"),
+                || {
+                    let reply = replication(&mut replica)?;
+                    let reached = field(&reply, "slave_repl_offset");
+                    let link = field(&reply, "master_link_status");
+                    let wanted = replication(&mut primary)?;
+                    // The primary learns later than the replica that the first copy is complete.
+                    if wanted.matches(",state=").count() != wanted.matches(",state=online").count()
+                    {
+                        return Err(wanted);
+                    }
+                    let wanted = field(&wanted, "master_repl_offset");
+                    let number = |text: &str| text.parse::<i64>().unwrap_or(-1);
+                    let synced = link == "up" && number(reached) >= number(wanted);
+                    synced
+                        .then_some(())
+                        .ok_or_else(|| format!("link {link}, {reached} of {wanted}"))
+                },
+            )?;
         }
         // After a first copy, a replica gets no writes before its next acknowledgement. A message is a write without a key.
         cmd("PUBLISH").arg("in-sync").arg("").exec(&mut primary)?;
@@ -135,9 +142,9 @@ fn replication(server: &mut Connection) -> Result<String, String> {
 ///
 /// # Errors
 ///
-/// [`Error`], if that takes more than 30 s.
+/// [`Error`], if that takes more than 120 s.
 pub fn await_acks(primary: &mut Connection, replicas: usize) -> Result<(), Error> {
-    wait_until("the replicas acknowledge writes", || {
+    wait_until([], "the replicas acknowledge writes", || {
         let acks = cmd("WAIT").arg(replicas).arg(100).query::<usize>(primary);
         let is_all = acks.as_ref().is_ok_and(|&acks| acks >= replicas);
         is_all.then_some(()).ok_or_else(|| format!("{acks:?}"))

@@ -34,7 +34,7 @@ impl Sentinels {
     ///
     /// # Errors
     ///
-    /// [`Error`], if that takes more than 30 s.
+    /// [`Error`], if that takes more than 120 s.
     pub fn start(with: impl Fn() -> Builder, replicas: usize) -> Result<Self, Error> {
         Self::form(with, replicas, "127.0.0.1", ["500", "3000"])
     }
@@ -43,7 +43,7 @@ impl Sentinels {
     ///
     /// # Errors
     ///
-    /// [`Error`], if that takes more than 30 s.
+    /// [`Error`], if that takes more than 120 s.
     pub fn in_production(with: impl Fn() -> Builder, replicas: usize) -> Result<Self, Error> {
         let with = || with().config(["replica-announce-ip", "localhost"]);
         Self::form(with, replicas, "localhost", ["3000", "10000"])
@@ -53,7 +53,7 @@ impl Sentinels {
     ///
     /// # Errors
     ///
-    /// [`Error`], if that takes more than 30 s.
+    /// [`Error`], if that takes more than 120 s.
     ///
     /// # Panics
     ///
@@ -124,7 +124,7 @@ impl Sentinels {
     ///
     /// # Errors
     ///
-    /// [`Error`], if that takes more than 30 s.
+    /// [`Error`], if that takes more than 120 s.
     ///
     /// # Panics
     ///
@@ -136,7 +136,7 @@ impl Sentinels {
         expected.sort();
         self.sentinels.iter().try_for_each(|sentinel| {
             let mut link = sentinel.cli();
-            wait_until("the sentinels know which of them are alive", || {
+            wait_until(self.all(), "the sentinels know which of them are alive", || {
                 let others: Vec<HashMap<String, String>> =
                     cmd("SENTINEL").arg("SENTINELS").arg(NAME).query(&mut link).map_err(text)?;
                 let alive = others.iter().filter(|it| !it["flags"].contains("s_down"));
@@ -199,9 +199,9 @@ impl Sentinels {
     ///
     /// # Errors
     ///
-    /// [`Error::NotReady`], if they do not agree in 30 s.
+    /// [`Error::NotReady`], if they do not agree in 120 s.
     pub fn primary(&self) -> Result<usize, Error> {
-        wait_until("sentinels agree on a primary", || {
+        wait_until(self.all(), "sentinels agree on a primary", || {
             let reply =
                 self.sentinels.iter().map(reported_primary).collect::<Result<Vec<_>, _>>()?;
             let at =
@@ -217,14 +217,13 @@ impl Sentinels {
     ///
     /// # Errors
     ///
-    /// [`Error::NotReady`], if that takes more than 30 s.
+    /// [`Error::NotReady`], if that takes more than 120 s.
     pub fn settled_primary(&self) -> Result<usize, Error> {
-        wait_until("no failover is in progress", || {
+        wait_until(self.all(), "no failover is in progress", || {
             let primary = self.primary().map_err(|error| error.to_string())?;
-            let port = self.servers[primary].port().to_string();
             for sentinel in &self.sentinels {
                 let state = primary_state(sentinel)?;
-                if state["flags"].contains("failover_in_progress") || state["port"] != port {
+                if !names_unchallenged(&state, &self.servers[primary]) {
                     return Err(format!("{state:?}"));
                 }
             }
@@ -237,7 +236,7 @@ impl Sentinels {
     ///
     /// # Errors
     ///
-    /// [`Error`], if that takes more than 30 s.
+    /// [`Error`], if that takes more than 120 s.
     pub fn failover(&self) -> Result<usize, Error> {
         let mut sentinel = self.sentinels[0].cli();
         // The request is refused while a replica is not known to be good, or another failover is in progress. If the old primary
@@ -245,19 +244,27 @@ impl Sentinels {
         let mut request = pipe();
         request.cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(NAME);
         request.cmd("SENTINEL").arg("FAILOVER").arg(NAME).ignore();
-        let old = wait_until("a failover begins", || {
+        let mut replaced = None;
+        wait_until(self.all(), "the sentinels complete a failover", || {
+            if let Some(old) = replaced {
+                // The sentinel aborts if its replica stalls for longer than `failover-timeout`.
+                if !names_unchallenged(&primary_state(&self.sentinels[0])?, &self.servers[old]) {
+                    return self.other_than(old);
+                }
+                replaced = None;
+            }
             let ((_, port),): ((String, u16),) = request.query(&mut sentinel).map_err(text)?;
             let old = self.servers.iter().position(|server| server.port() == port);
-            Ok(old.expect("the sentinels know no other servers"))
-        })?;
-        self.await_other_than(old)
+            replaced = Some(old.expect("the sentinels know no other servers"));
+            Err("a failover has begun".into())
+        })
     }
 
     /// Makes a primary that was replaced follow the one that the sentinels name now, as they would some ten seconds later.
     ///
     /// # Errors
     ///
-    /// [`Error`], if the sentinels do not settle in 30 s, or a server refuses.
+    /// [`Error`], if the sentinels do not settle in 120 s, or a server refuses.
     pub fn demote_replaced(&self) -> Result<(), Error> {
         let primary = self.servers[self.settled_primary()?].port();
         for server in self.servers.iter().filter(|server| server.port() != primary) {
@@ -271,11 +278,11 @@ impl Sentinels {
     ///
     /// # Errors
     ///
-    /// [`Error`], if that takes more than 30 s.
+    /// [`Error`], if that takes more than 120 s.
     pub fn kill_primary(&mut self) -> Result<usize, Error> {
         let old = self.primary()?;
         self.servers[old].kill();
-        self.await_other_than(old)
+        wait_until(self.all(), "another primary that takes writes", || self.other_than(old))
     }
 
     /// Starts a killed server again; the sentinels make it a replica.
@@ -291,20 +298,23 @@ impl Sentinels {
         Ok(self.servers[at].restart()?)
     }
 
-    fn await_other_than(&self, old: usize) -> Result<usize, Error> {
-        wait_until("another primary that takes writes", || {
-            let now = self.primary().map_err(|error| error.to_string())?;
-            if now == old {
-                return Err(format!("still the old one, number {old}"));
-            }
-            let role = role(&self.servers[now])?;
-            (role == "master").then_some(now).ok_or(role)
-        })
+    fn all(&self) -> impl Iterator<Item = &Server> + Clone {
+        self.sentinels.iter().chain(&self.servers)
+    }
+
+    /// Returns the primary, if it takes writes and is not `old`.
+    fn other_than(&self, old: usize) -> Result<usize, String> {
+        let now = self.primary().map_err(|error| error.to_string())?;
+        if now == old {
+            return Err(format!("still the old one, number {old}"));
+        }
+        let role = role(&self.servers[now])?;
+        (role == "master").then_some(now).ok_or(role)
     }
 
     fn await_settled(&self) -> Result<(), Error> {
         let replicas = self.servers.len() - 1;
-        wait_until("the sentinels know each other and every replica is in sync", || {
+        wait_until(self.all(), "the sentinels know each other and every replica is in sync", || {
             for sentinel in &self.sentinels {
                 let reply = primary_state(sentinel)?;
                 let number = |name: &str| reply.get(name).and_then(|n| n.parse::<usize>().ok());
@@ -327,6 +337,11 @@ impl Sentinels {
 
 fn primary_state(sentinel: &Server) -> Result<HashMap<String, String>, String> {
     cmd("SENTINEL").arg("MASTER").arg(NAME).query(&mut sentinel.cli()).map_err(text)
+}
+
+/// Returns whether a sentinel in this state names `primary`, and is at work on no failover.
+fn names_unchallenged(state: &HashMap<String, String>, primary: &Server) -> bool {
+    !state["flags"].contains("failover_in_progress") && state["port"] == primary.port().to_string()
 }
 
 fn reported_primary(sentinel: &Server) -> Result<u16, String> {

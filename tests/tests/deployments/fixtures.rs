@@ -1,12 +1,15 @@
 //! The fixtures of several servers, of TLS and of users: each deployment is what it claims to be.
 
-use std::time::{Duration, Instant};
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
 
 use anyhow::Result;
 use redis::{Connection, RedisResult, cmd};
 use tairlock_tests::{
     Server,
-    deployment::{Cluster, FiveNodes, Replicated, Sentinels},
+    deployment::{Cluster, Error, FiveNodes, Replicated, Sentinels},
     real_time::wait_until,
     server::Builder,
 };
@@ -94,6 +97,24 @@ fn failover_behind_another_one_returns_its_own_primary() -> Result<()> {
     Ok(())
 }
 
+/// The fixture waited for two minutes for a failover that the sentinel had aborted.
+#[test]
+fn aborted_failover_is_requested_again() -> Result<()> {
+    let deployment = Sentinels::start(Server::redis7, 1)?;
+    let allow = |rule| {
+        cmd("ACL").arg(&["SETUSER", "default", rule]).exec(&mut deployment.servers()[1].cli())
+    };
+    allow("-slaveof")?;
+    thread::scope(|scope| {
+        let failover = scope.spawn(|| deployment.failover());
+        let log = || deployment.sentinels()[0].log();
+        wait_until("the sentinel aborts", || log().contains("-failover-abort"));
+        allow("+slaveof")?;
+        assert_eq!(failover.join().expect("no panic")?, 1);
+        Ok(())
+    })
+}
+
 #[test]
 fn cluster_replaces_a_killed_primary() -> Result<()> {
     each_server(|server| {
@@ -109,6 +130,11 @@ fn cluster_replaces_a_killed_primary() -> Result<()> {
         cluster.nodes_mut()[old].restart()?;
         cluster.await_whole()?;
         assert_eq!(cluster.owner(b"a")?, new);
+        // No wait outlasts a node that ends by itself.
+        _ = cmd("SHUTDOWN").exec(&mut cluster.nodes()[old].cli());
+        wait_until("the fixture notices", || {
+            matches!(cluster.owner(b"a"), Err(Error::Died { .. }))
+        });
         Ok(())
     })
 }
