@@ -4,9 +4,10 @@ mod network;
 mod server;
 
 use std::{
+    fs,
     path::{Path, PathBuf},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use redis::{Cmd, Connection, cmd};
@@ -20,6 +21,9 @@ use crate::{
     servers::{PASSWORD_FILE, Servers},
     worker::MAX_TTL,
 };
+
+/// The time after which a fault that could not be injected has cost the round enough to be printed.
+const SLOW_INJECTION: Duration = Duration::from_secs(5);
 
 /// The end of a fault.
 enum Repair {
@@ -131,6 +135,7 @@ impl Nemesis {
     }
 
     /// `max_gap` is the longest time between two faults, in milliseconds.
+    #[expect(clippy::print_stderr, reason = "it explains why a round stood still")]
     fn run_with(
         &mut self,
         faults: &[Inject],
@@ -141,8 +146,12 @@ impl Nemesis {
         while now() < end {
             self.repair_due(now())?;
             let inject = self.random.pick(faults);
+            let began = Instant::now();
             // A server may close the connection that a fault is injected on.
             if let Err(error) = inject(self) {
+                if began.elapsed() > SLOW_INJECTION {
+                    eprintln!("a fault was not injected, after {:.0?}: {error}", began.elapsed());
+                }
                 self.record("not injected", error.to_string());
             }
             self.record_promotions()?;
@@ -168,8 +177,9 @@ impl Nemesis {
                 Repair::Config(at, mut connection, name, value) => {
                     let mut command = cmd("CONFIG");
                     if command.arg("SET").arg(name).arg(value).exec(&mut connection).is_err() {
-                        self.reconfigure(at, &command)?;
+                        self.reconfigure(at, name, &command)?;
                     }
+                    self.remove_saved_option(at, name)?;
                 }
                 Repair::Heal(at) => self.servers.proxies()[at].heal(),
                 Repair::Sentinel => self.servers.set_stray_sentinel(false),
@@ -180,15 +190,28 @@ impl Nemesis {
     }
 
     /// Sets an option back after a sentinel has changed the server's role, which closes all its connections.
-    fn reconfigure(&mut self, at: usize, command: &Cmd) -> Result<(), Error> {
-        let server = self.servers.server_mut(at);
-        if command.exec(&mut server.cli()).is_err() {
+    fn reconfigure(&mut self, at: usize, name: &str, command: &Cmd) -> Result<(), Error> {
+        if command.exec(&mut self.servers.servers()[at].cli()).is_err() {
             // The server admits no further client.
             let since = now();
-            server.restart_empty()?;
+            self.servers.server_mut(at).kill();
+            self.remove_saved_option(at, name)?;
+            self.servers.server_mut(at).restart_empty()?;
             self.record("server killed", format!("server {at}"));
             self.servers.await_whole()?;
             self.record_data_loss(since, None, false);
+        }
+        Ok(())
+    }
+
+    /// Sentinels have a server save its options, so a restart would bring a fault back for good.
+    fn remove_saved_option(&self, at: usize, name: &str) -> Result<(), Error> {
+        let file = self.servers.servers()[at].config_file();
+        let saved = fs::read_to_string(&file)?;
+        let is_other = |line: &&str| line.split(' ').next() != Some(name);
+        let kept: String = saved.split_inclusive('\n').filter(is_other).collect();
+        if kept != saved {
+            fs::write(file, kept)?;
         }
         Ok(())
     }
