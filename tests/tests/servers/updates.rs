@@ -193,18 +193,23 @@ fn lost_reply_is_resolved_or_reported() {
 
 #[test]
 fn concurrent_updates_share_writes() {
+    #[tairlock::optimistic_retry(key = "n", timeout = HANG_TIMEOUT, using = client)]
+    async fn add(client: tairlock::Client, #[value] n: &mut u64) -> Result<u64, Error> {
+        *n += 1;
+        Ok(*n)
+    }
     for (form, server) in servers() {
         let server = server.start().expect("a server");
         let proxy = Proxy::start(server.addr()).expect("a proxy");
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         runtime.block_on(async {
-            let client = tairlock::Client::connect(&*proxy.url()).await.expect("a client");
+            let client = tairlock::Client::builder().url(proxy.url());
+            let client = client.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
+            let client = client.build().await.expect("a client");
             let value = client.versioned::<u64>("n");
             value.create(&0).await.expect("created");
-            asynchronous::add(&client, "n").await.expect("added");
+            add(client.clone()).await.expect("added");
             proxy.clear();
-            let add =
-                |client: tairlock::Client| async move { asynchronous::add(&client, "n").await };
             let tasks: Vec<_> = (0..640).map(|_| tokio::spawn(add(client.clone()))).collect();
             let mut results = Vec::new();
             for task in tasks {

@@ -1,7 +1,5 @@
 //! The clock of a store drives everything of its clients, and `advance` returns when it has happened.
 
-use std::time::Instant;
-
 use tairlock::{
     Error, LossReason, Operation,
     testing::{Fault, TestStore},
@@ -119,7 +117,7 @@ async fn runs_with_one_seed_are_equal() {
 #[tokio::test(start_paused = true)]
 #[expect(clippy::disallowed_methods, reason = "the clock is paused, and a sleep takes no time")]
 async fn paused_tokio_time_drives_the_leases() {
-    let (store, began) = (TestStore::with_tokio_time(), Instant::now());
+    let (store, began) = (TestStore::with_tokio_time(), time::Instant::now());
     let guard = store.client().lock("k").acquire().await.unwrap();
     let unrenewed = store.client().lock("l").ttl(secs(10)).renew(false).acquire().await.unwrap();
     time::sleep(secs(9)).await;
@@ -133,7 +131,7 @@ async fn paused_tokio_time_drives_the_leases() {
     assert!(other.is_busy());
     store.advance(secs(10)).await;
     assert!(guard.is_held() && !late.is_held());
-    assert!(began.elapsed() < secs(60), "the test took real time");
+    assert_eq!([store.elapsed(), began.elapsed()].map(|time| time.as_secs()), [3624; 2]);
 }
 
 /// A detached lease is stamped by the clock of its `TestStore`, not by that of the process.
