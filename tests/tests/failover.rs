@@ -1,9 +1,9 @@
 //! A primary is killed, and its replica takes its place: with confirmation no lock is handed out twice.
 //!
-//! `TAIRLOCK_FAILOVERS=n` sets how many times, for each driver.
+//! `TAIRLOCK_FAILOVERS=n` sets how many times, for each driver. `TAIRLOCK_SEED` repeats the faults
+//! and the holding times of a run; the servers and the threads still run on the real clock.
 
 use std::{
-    hash::{BuildHasher as _, RandomState},
     sync::{
         Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU32, Ordering},
@@ -13,6 +13,7 @@ use std::{
 };
 
 use tairlock::{Confirm, Error, Lease};
+use tairlock_offline::{random::Random, seeds};
 use tairlock_tests::{
     HANG_TIMEOUT, Server,
     deployment::Replicated,
@@ -76,10 +77,13 @@ fn confirmed_lock_has_a_single_holder(driver: &dyn Driver) {
     let failovers = std::env::var("TAIRLOCK_FAILOVERS").ok();
     let failovers = failovers.map_or(FAILOVERS, |text| text.parse().expect("a number"));
     assert!(failovers > 0, "TAIRLOCK_FAILOVERS=0 would check nothing");
+    let seed = seeds::replayed().unwrap_or_else(tairlock_core::token::random_seed);
+    eprintln!("{}: TAIRLOCK_SEED={seed}", driver.name());
+    let mut random = Random::new(seed);
     let (mut total, mut nth) = (Stats::default(), 0);
     // A failover without a holder shows nothing: repeats until a third of them had a holder.
     while nth < failovers || total.at_stake * 3 < failovers {
-        let one = survive(driver, nth);
+        let one = survive(driver, nth, Random::new(random.next()));
         assert_eq!(one.twice, 0, "failover {nth}: handed out twice");
         total.add(&one);
         nth += 1;
@@ -151,7 +155,7 @@ impl Checker {
 }
 
 /// Several clients take and renew a lock whose replica comes and goes, until the primary is killed.
-fn survive(driver: &dyn Driver, nth: u32) -> Stats {
+fn survive(driver: &dyn Driver, nth: u32, mut random: Random) -> Stats {
     let mut deployment = pair(nth);
     let checker = Checker::default();
     let clients: Vec<_> = (0..3).map(|_| client_of(driver, deployment.primary())).collect();
@@ -159,25 +163,26 @@ fn survive(driver: &dyn Driver, nth: u32) -> Stats {
     let mut at_stake = 0;
     thread::scope(|scope| {
         for client in &clients {
-            scope.spawn(|| work(&**client, &checker));
+            let own = Random::new(random.next());
+            scope.spawn(|| work(&**client, &checker, own));
         }
         // The workers end also if this panics.
         let _end = SetOnDrop(&checker.dead);
-        let (began, trouble) = (Instant::now(), between(1_000, 2_500));
+        let (began, trouble) = (Instant::now(), random.ms(1_000, 2_500));
         while began.elapsed() < trouble {
-            if chance(4) {
+            if random.chance(250) {
                 deployment.link(0).cut();
             } else {
                 deployment.link(0).stall();
             }
-            last(between(20, 500));
+            last(random.ms(20, 500));
             deployment.link(0).mend();
-            last(between(50, 700));
+            last(random.ms(50, 700));
         }
         // Half of the time it is cut off already.
-        if chance(2) {
+        if random.chance(500) {
             deployment.link(0).stall();
-            last(between(20, 800));
+            last(random.ms(20, 800));
         }
         at_stake = u32::from(checker.is_held());
         fail_over(&mut deployment);
@@ -193,11 +198,11 @@ fn survive(driver: &dyn Driver, nth: u32) -> Stats {
     Stats { granted, refused, lost: count(&checker.lost), at_stake, twice: count(&checker.twice) }
 }
 
-fn work(client: &dyn TestClient, checker: &Checker) {
+fn work(client: &dyn TestClient, checker: &Checker, mut random: Random) {
     let options = LockOptions::new("k").ttl(TTL).wait(400).confirm(by_one());
     while !checker.dead.load(Ordering::Relaxed) {
         match client.acquire(&options) {
-            Ok(guard) => hold(&*guard, checker),
+            Ok(guard) => hold(&*guard, checker, random.ms(0, 2_500)),
             Err(Error::NotReplicated { .. }) => {
                 checker.refused.fetch_add(1, Ordering::Relaxed);
             }
@@ -207,10 +212,10 @@ fn work(client: &dyn TestClient, checker: &Checker) {
 }
 
 /// Holds through several renewals. The holder at the primary's death relies on the lease to its end.
-fn hold(guard: &dyn TestGuard, checker: &Checker) {
+fn hold(guard: &dyn TestGuard, checker: &Checker, time: Duration) {
     let lease = guard.lease();
     checker.grant(lease);
-    let mut lost = lease.wait_lost(between(0, 2_500)).is_some();
+    let mut lost = lease.wait_lost(time).is_some();
     if !lost && checker.dead.load(Ordering::Relaxed) {
         lost = lease.wait_lost(HANG_TIMEOUT).is_some();
     }
@@ -226,20 +231,6 @@ impl Drop for SetOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
-}
-
-fn random() -> u64 {
-    RandomState::new().hash_one(0)
-}
-
-/// So many milliseconds.
-fn between(low: u64, high: u64) -> Duration {
-    Duration::from_millis(low + random() % (high - low + 1))
-}
-
-/// Once in so many times.
-fn chance(of: u64) -> bool {
-    random().is_multiple_of(of)
 }
 
 /// Sleeps, because the duration of a fault is what the test varies.
