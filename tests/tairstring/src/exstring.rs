@@ -1,4 +1,4 @@
-//! EXSET, EXGET, EXCAS, EXCAD and EXSETVER: strings with a version.
+//! EXSET, EXGET, EXCAS and EXCAD: strings with a version.
 
 use redis_module::{Context, RedisError, RedisResult, RedisString, RedisValue};
 
@@ -92,20 +92,5 @@ pub(crate) fn cad(ctx: &Context, args: Vec<RedisString>) -> RedisResult {
     }
     key.delete();
     ctx.replicate("DEL", &[name]);
-    Ok(DONE)
-}
-
-/// `EXSETVER key version`. The key is looked at first: nothing is wrong with a missing one.
-pub(crate) fn set_version(ctx: &Context, args: Vec<RedisString>) -> RedisResult {
-    let [_, name, version] = args.as_slice() else {
-        return Err(RedisError::WrongArity);
-    };
-    let mut key = Key::write(ctx, name);
-    let Some(current) = key.exstring_mut()? else {
-        return Ok(RedisValue::Integer(0));
-    };
-    current.version =
-        grammar::integer(version.as_slice()).filter(|version| *version > 0).ok_or(reply::SYNTAX)?;
-    ctx.replicate_verbatim();
     Ok(DONE)
 }

@@ -34,28 +34,20 @@ pub(crate) struct Options {
     pub(crate) version: Option<Version>,
     pub(crate) flags: Option<u32>,
     pub(crate) with_version: bool,
-    pub(crate) default: Option<i64>,
-    pub(crate) min: Option<i64>,
-    pub(crate) max: Option<i64>,
-    pub(crate) non_negative: bool,
 }
 
-/// The options that a command takes; each kind takes the ones before it too, except `FLAGS`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
+/// The options that a command takes; `Write` takes those of `Expiry` too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Takes {
     /// CAS, EXCAS.
     Expiry,
     /// EXSET.
     Write,
-    /// EXINCRBY.
-    Count,
 }
 
+/// A syntax error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Invalid {
-    Syntax,
-    Bounds,
-}
+pub(crate) struct Invalid;
 
 /// Parses `words`. `trusted` is set for a primary's stream and for an AOF being loaded: a version
 /// that wrapped past `i64::MAX` can be propagated to replicas, though no client may name it.
@@ -67,37 +59,30 @@ pub(crate) fn parse<'a>(
     let mut words = words.into_iter();
     let mut options = Options::default();
     while let Some(word) = words.next() {
-        let mut number = || words.next().and_then(integer).ok_or(Invalid::Syntax);
+        let mut number = || words.next().and_then(integer).ok_or(Invalid);
         match word.to_ascii_uppercase().as_slice() {
             b"KEEPTTL" => match options.ttl {
                 Ttl::Remove | Ttl::Keep => options.ttl = Ttl::Keep,
-                Ttl::After(_) | Ttl::At(_) => return Err(Invalid::Syntax),
+                Ttl::After(_) | Ttl::At(_) => return Err(Invalid),
             },
             b"EX" => expire(&mut options.ttl, number()?, 1000, Ttl::After)?,
             b"PX" => expire(&mut options.ttl, number()?, 1, Ttl::After)?,
             b"EXAT" => expire(&mut options.ttl, number()?, 1000, Ttl::At)?,
             b"PXAT" => expire(&mut options.ttl, number()?, 1, Ttl::At)?,
-            _ if takes == Takes::Expiry => return Err(Invalid::Syntax),
+            _ if takes == Takes::Expiry => return Err(Invalid),
             b"NX" => repeatable(&mut options.existence, Existence::MustNot)?,
             b"XX" => repeatable(&mut options.existence, Existence::Must)?,
             b"VER" => once(&mut options.version, Version::Expect(natural(number()?, trusted)?))?,
             b"ABS" => once(&mut options.version, Version::Become(natural(number()?, trusted)?))?,
             b"WITHVERSION" => options.with_version = true,
-            b"FLAGS" if takes == Takes::Write => {
-                let flags = u32::try_from(number()?).map_err(|_| Invalid::Syntax)?;
+            b"FLAGS" => {
+                let flags = u32::try_from(number()?).map_err(|_| Invalid)?;
                 once(&mut options.flags, flags)?;
             }
-            b"DEF" if takes == Takes::Count => once(&mut options.default, number()?)?,
-            b"MIN" if takes == Takes::Count => once(&mut options.min, bound(number())?)?,
-            b"MAX" if takes == Takes::Count => once(&mut options.max, bound(number())?)?,
-            b"NONEGATIVE" if takes == Takes::Count => options.non_negative = true,
-            _ => return Err(Invalid::Syntax),
+            _ => return Err(Invalid),
         }
     }
-    match (options.min, options.max) {
-        (Some(min), Some(max)) if max < min => Err(Invalid::Bounds),
-        _ => Ok(options),
-    }
+    Ok(options)
 }
 
 /// Reads a decimal as the server does: no plus sign, no leading zero, no space.
@@ -121,7 +106,7 @@ fn expire(
     make: impl FnOnce(i64) -> Ttl,
 ) -> Result<(), Invalid> {
     if *ttl != Ttl::Remove || time <= 0 {
-        return Err(Invalid::Syntax);
+        return Err(Invalid);
     }
     // TairString multiplies with wrap-around, and ignores what comes out negative: the reply is a
     // success and the old TTL stays.
@@ -132,25 +117,21 @@ fn expire(
 
 fn natural(version: i64, trusted: bool) -> Result<i64, Invalid> {
     if version < 0 && !trusted {
-        return Err(Invalid::Syntax);
+        return Err(Invalid);
     }
     Ok(version)
-}
-
-fn bound(number: Result<i64, Invalid>) -> Result<i64, Invalid> {
-    number.map_err(|_| Invalid::Bounds)
 }
 
 fn once<T>(slot: &mut Option<T>, value: T) -> Result<(), Invalid> {
     match slot.replace(value) {
         None => Ok(()),
-        Some(_) => Err(Invalid::Syntax),
+        Some(_) => Err(Invalid),
     }
 }
 
 fn repeatable<T: PartialEq>(slot: &mut Option<T>, value: T) -> Result<(), Invalid> {
     if slot.as_ref().is_some_and(|earlier| *earlier != value) {
-        return Err(Invalid::Syntax);
+        return Err(Invalid);
     }
     *slot = Some(value);
     Ok(())
@@ -203,7 +184,7 @@ mod tests {
             "FLAGS 1",
             "GET",
         ] {
-            assert_eq!(ttl(line), Err(Invalid::Syntax), "{line}");
+            assert_eq!(ttl(line), Err(Invalid), "{line}");
         }
     }
 
@@ -215,7 +196,6 @@ mod tests {
             version: Some(Version::Expect(7)),
             flags: Some(u32::MAX),
             with_version: true,
-            ..Options::default()
         };
         for line in [
             "PX 5 XX VER 7 FLAGS 4294967295 WITHVERSION",
@@ -228,7 +208,7 @@ mod tests {
     #[test]
     fn repeated_option_group_is_refused() {
         for line in ["NX XX", "VER 1 VER 1", "VER 1 ABS 1", "ABS 1 ABS 1", "FLAGS 1 FLAGS 1"] {
-            assert_eq!(parsed(line, Takes::Write), Err(Invalid::Syntax), "{line}");
+            assert_eq!(parsed(line, Takes::Write), Err(Invalid), "{line}");
         }
         assert!(parsed("NX NX WITHVERSION WITHVERSION", Takes::Write).is_ok());
     }
@@ -236,19 +216,10 @@ mod tests {
     #[test]
     fn version_is_a_non_negative_integer() {
         for line in ["VER -1", "ABS -1", "ABS 9223372036854775808", "ABS x"] {
-            assert_eq!(parsed(line, Takes::Write), Err(Invalid::Syntax), "{line}");
+            assert_eq!(parsed(line, Takes::Write), Err(Invalid), "{line}");
         }
         let wrapped = parse([&b"ABS"[..], b"-9223372036854775808"], Takes::Write, true);
         assert_eq!(wrapped.map(|options| options.version), Ok(Some(Version::Become(i64::MIN))));
-    }
-
-    #[test]
-    fn crossed_bounds_are_refused() {
-        assert_eq!(parsed("MIN 2 MAX 1", Takes::Count), Err(Invalid::Bounds));
-        assert_eq!(parsed("MIN x", Takes::Count), Err(Invalid::Bounds));
-        assert!(parsed("MIN 1 MAX 1 DEF 4 NONEGATIVE", Takes::Count).is_ok());
-        assert_eq!(parsed("MIN 1", Takes::Write), Err(Invalid::Syntax));
-        assert_eq!(parsed("FLAGS 1", Takes::Count), Err(Invalid::Syntax));
     }
 
     #[test]

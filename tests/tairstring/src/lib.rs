@@ -8,10 +8,9 @@
 //! | `value` | the data type `exstrtype` and how it is saved |
 //! | `expiry` | the effect of a write on the key's TTL |
 //! | `store` | writes an ex-string and propagates it to replicas and AOF |
-//! | `strings`, `exstring`, `counter` | the commands |
+//! | `strings`, `exstring` | the commands |
 //! | `reply` | replies and errors, word for word |
 
-mod counter;
 mod expiry;
 mod exstring;
 mod grammar;
@@ -52,7 +51,5 @@ redis_module::redis_module! {
         ["exget", exstring::get, "readonly fast", 1, 1, 1, ""],
         ["excas", exstring::cas, "write deny-oom", 1, 1, 1, ""],
         ["excad", exstring::cad, "write deny-oom", 1, 1, 1, ""],
-        ["exsetver", exstring::set_version, "write deny-oom", 1, 1, 1, ""],
-        ["exincrby", counter::increment, "write deny-oom", 1, 1, 1, ""],
     ],
 }

@@ -5,14 +5,10 @@ use redis_module::{RedisError, RedisValue};
 use crate::grammar::Invalid;
 use crate::version::VersionError;
 
-pub(crate) const NOT_AN_INTEGER: RedisError = RedisError::Str("ERR value is not an integer");
-pub(crate) const OVERFLOW: RedisError =
-    RedisError::Str("ERR increment or decrement would overflow");
 pub(crate) const SYNTAX: RedisError = RedisError::Str("ERR syntax error");
 pub(crate) const VERSION_NOT_AN_INTEGER: RedisError =
     RedisError::Str("ERR version should be integer");
 
-const BOUNDS: RedisError = RedisError::Str("ERR min or max is specified, but not valid");
 const STALE: RedisError = RedisError::Str("ERR update version is stale");
 
 pub(crate) const DONE: RedisValue = RedisValue::Integer(1);
@@ -20,11 +16,8 @@ pub(crate) const DIFFERS: RedisValue = RedisValue::Integer(0);
 pub(crate) const MISSING: RedisValue = RedisValue::Integer(-1);
 
 impl From<Invalid> for RedisError {
-    fn from(invalid: Invalid) -> Self {
-        match invalid {
-            Invalid::Syntax => SYNTAX,
-            Invalid::Bounds => BOUNDS,
-        }
+    fn from(_: Invalid) -> Self {
+        SYNTAX
     }
 }
 

@@ -52,18 +52,10 @@ const PROPAGATED: &[(&str, &[&str])] = &[
     ("EXCAS k j 43", &["EXSET k j ABS 44"]),
     ("EXCAS k x 43", &[]),
     ("EXCAS gone x 1", &[]),
-    ("EXSETVER k 50", &["EXSETVER k 50"]),
-    ("EXSETVER k 0", &[]),
-    ("EXSETVER gone 5", &[]),
+    ("EXGET k", &[]),
     ("EXCAD k 51", &[]),
     ("EXCAD gone 51", &[]),
-    ("EXCAD k 50", &["DEL k"]),
-    ("EXINCRBY n 5 PX 600000", &["EXSET n 5 ABS 1 PXAT <ms>"]),
-    ("EXINCRBY n 5 KEEPTTL", &["EXSET n 10 ABS 2 KEEPTTL"]),
-    ("EXINCRBY n 5 NX", &[]),
-    ("EXINCRBY n 5 MAX 10", &[]),
-    ("EXINCRBY n 5", &["EXSET n 15 ABS 3"]),
-    ("EXGET n", &[]),
+    ("EXCAD k 44", &["DEL k"]),
     ("EXSET n 1 ABS 9223372036854775807", &["EXSET n 1 ABS 9223372036854775807"]),
     ("EXSET n 1", &["EXSET n 1 ABS -9223372036854775808"]),
 ];
@@ -186,8 +178,6 @@ fn replica_refuses_writes(binary: &Path) -> Result<(), String> {
         "EXCAS k b 1",
         "EXCAD k 1",
         "EXCAD gone 1",
-        "EXSETVER k 2",
-        "EXINCRBY k 1",
     ] {
         replica.must(line, READONLY)?;
     }

@@ -8,11 +8,10 @@ use std::path::Path;
 use support::resp::Protocol;
 use support::server::Server;
 
-const TABLES: [(&str, &str); 6] = [
+const TABLES: [(&str, &str); 5] = [
     ("cas.txt", include_str!("tables/cas.txt")),
     ("exset.txt", include_str!("tables/exset.txt")),
     ("excas.txt", include_str!("tables/excas.txt")),
-    ("exincrby.txt", include_str!("tables/exincrby.txt")),
     ("nesting.txt", include_str!("tables/nesting.txt")),
     ("server.txt", include_str!("tables/server.txt")),
 ];

@@ -42,10 +42,6 @@ pub(crate) const WRITES: &[(&str, &str)] = &[
     ("EXCAS excas:keep b 1 KEEPTTL", "*3\r\n+OK\r\n+\r\n:2"),
     ("EXSET excad a", "+OK"),
     ("EXCAD excad 1", ":1"),
-    ("EXSET setver a PX 600000", "+OK"),
-    ("EXSETVER setver 77", ":1"),
-    ("EXINCRBY count 5 DEF 100 PX 600000", ":100"),
-    ("EXINCRBY count 5 KEEPTTL", ":105"),
     ("EXSET generic a FLAGS 2", "+OK"),
     ("PEXPIRE generic 600000", ":1"),
 ];
@@ -89,7 +85,7 @@ pub(crate) fn expect(server: &Server, expected: &[String]) -> Result<(), String>
 
 /// The keys that must have a deadline, so that two servers cannot agree on a wrong one.
 pub(crate) fn check_deadlines(state: &[String]) -> Result<(), String> {
-    const EXPIRING: [&str; 10] = [
+    const EXPIRING: [&str; 8] = [
         "cas:px",
         "cas:exat",
         "cas:keep",
@@ -97,8 +93,6 @@ pub(crate) fn check_deadlines(state: &[String]) -> Result<(), String> {
         "set:keep",
         "excas:px",
         "excas:keep",
-        "setver",
-        "count",
         "generic",
     ];
     for line in state {
