@@ -62,21 +62,23 @@ impl Cluster {
     }
 
     fn form(with: impl Fn() -> Builder, proxied: bool) -> Result<Self, Error> {
+        let builders: Vec<_> = (0..NODES).map(|_| with()).collect();
         // Nodes forget those whose handshake takes longer.
-        let node_timeout = 2_000;
-        let node = |_| {
-            with()
+        // On a busy machine, TLS needs more than 2 s.
+        let node_timeout = if builders[0].tls_cluster { 15_000 } else { 2_000 };
+        let node = |builder: Builder| {
+            builder
                 .cluster()
                 // Without this, Redis 7.0 asks the socket for the address of a node that meets it,
                 // and aborts if that node has given up a slow handshake by then.
                 .config(["cluster-announce-ip", "127.0.0.1"])
-                // A dead primary is replaced in about 5 s.
+                // Without TLS, a dead primary is replaced in about 5 s.
                 .config(["cluster-node-timeout", &node_timeout.to_string()])
                 .config(["cluster-replica-validity-factor", "0"])
                 // A replica without data is reported only after its primary's first ping.
                 .config(["repl-ping-replica-period", "1"])
         };
-        let nodes = start_all((0..NODES).map(node).collect())?;
+        let nodes = start_all(builders.into_iter().map(node).collect())?;
         let proxies = nodes.iter().filter(|_| proxied).map(|node| Proxy::start(node.addr()));
         let cluster = Self { proxies: proxies.collect::<Result<_, _>>()?, nodes, node_timeout };
         cluster.introduce()?;
@@ -215,43 +217,36 @@ impl Cluster {
         for (at, node) in &running {
             let mut link = node.cli();
             let mut met = Instant::now();
-            wait_until(
-                &self.nodes,
-                &format!("the node on port {} sees a whole cluster", node.port()),
-                || {
-                    let reply: String =
-                        cluster(&["INFO"]).query(&mut link).map_err(|e| e.to_string())?;
-                    let state = field(&reply, "cluster_state");
-                    let whole =
-                        state == "ok" && field(&reply, "cluster_slots_ok") == SLOTS.to_string();
-                    if !whole {
-                        return Err(reply);
-                    }
-                    if running.len() < NODES {
-                        return Ok(());
-                    }
-                    let seen = nodes_seen_by(&mut link)?;
-                    let primaries = seen.iter().filter(|node| node.primary).count();
-                    let known = (primaries, seen.len());
-                    let reply: String = cmd("INFO")
-                        .arg("replication")
-                        .query(&mut link)
-                        .map_err(|e| e.to_string())?;
-                    let follows = field(&reply, "role") == "master"
-                        || field(&reply, "master_link_status") == "up";
-                    let ready = known == (PRIMARIES, NODES) && follows;
-                    // Two nodes that meet each other at the same time may both drop the other one.
-                    if !ready && met.elapsed() > MEET_AGAIN {
-                        self.meet_others(*at, &mut link).map_err(|error| error.to_string())?;
-                        met = Instant::now();
-                    }
-                    ready.then_some(()).ok_or_else(|| {
-                        let nodes: String =
-                            cluster(&["NODES"]).query(&mut link).unwrap_or_default();
-                        format!("{known:?} primaries and nodes; {reply}\n{nodes}")
-                    })
-                },
-            )?;
+            let what = format!("the node on port {} sees a whole cluster", node.port());
+            wait_until(&self.nodes, &what, || {
+                // Two nodes that meet each other at the same time may both drop the other one.
+                if running.len() == NODES && met.elapsed() > MEET_AGAIN {
+                    self.meet_others(*at, &mut link).map_err(|error| error.to_string())?;
+                    met = Instant::now();
+                }
+                let reply: String =
+                    cluster(&["INFO"]).query(&mut link).map_err(|e| e.to_string())?;
+                let state = field(&reply, "cluster_state");
+                let whole = state == "ok" && field(&reply, "cluster_slots_ok") == SLOTS.to_string();
+                if !whole {
+                    return Err(reply);
+                }
+                if running.len() < NODES {
+                    return Ok(());
+                }
+                let seen = nodes_seen_by(&mut link)?;
+                let primaries = seen.iter().filter(|node| node.primary).count();
+                let known = (primaries, seen.len());
+                let reply: String =
+                    cmd("INFO").arg("replication").query(&mut link).map_err(|e| e.to_string())?;
+                let follows = field(&reply, "role") == "master"
+                    || field(&reply, "master_link_status") == "up";
+                let ready = known == (PRIMARIES, NODES) && follows;
+                ready.then_some(()).ok_or_else(|| {
+                    let nodes: String = cluster(&["NODES"]).query(&mut link).unwrap_or_default();
+                    format!("{known:?} primaries and nodes; {reply}\n{nodes}")
+                })
+            })?;
         }
         Ok(())
     }

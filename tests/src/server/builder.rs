@@ -29,7 +29,7 @@ pub struct Builder {
     pub(crate) password: Option<String>,
     pub(super) unix_socket: bool,
     tls: Option<Certificates>,
-    pub(super) tls_cluster: bool,
+    pub(crate) tls_cluster: bool,
 }
 
 impl Builder {

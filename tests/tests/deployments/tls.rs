@@ -28,7 +28,8 @@ fn tls_certificates_apply_to_all_nodes() {
     let seeds = trusting(&cluster, &certificates);
     let keys: Vec<String> = (0..3).map(|at| key_at(&cluster, at)).collect();
 
-    let client = tairlock_sync::Client::builder().cluster_clients(seeds.clone()).build();
+    let client = tairlock_sync::Client::builder().cluster_clients(seeds.clone());
+    let client = client.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT).build();
     let client = client.unwrap_or_else(|error| panic!("{error}"));
     for key in &keys {
         let guard = client.lock(key).acquire().unwrap_or_else(|error| panic!("{error}"));
@@ -37,14 +38,16 @@ fn tls_certificates_apply_to_all_nodes() {
 
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
-        let client = tairlock::Client::builder().cluster_clients(seeds).build().await;
-        let client = client.unwrap_or_else(|error| panic!("{error}"));
+        let client = tairlock::Client::builder().cluster_clients(seeds);
+        let client = client.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
+        let client = client.build().await.unwrap_or_else(|error| panic!("{error}"));
         for key in &keys {
             let guard = client.lock(key).acquire().await.unwrap_or_else(|e| panic!("{e}"));
             assert_eq!(guard.release().await.expect("release"), ReleaseOutcome::Released);
         }
         let stranger = cluster.nodes().iter().map(Server::tls_url);
-        let outcome = tairlock::Client::builder().cluster(stranger).build().await.map(|_| ());
+        let stranger = tairlock::Client::builder().cluster(stranger).connect_timeout(HANG_TIMEOUT);
+        let outcome = stranger.response_timeout(HANG_TIMEOUT).build().await.map(|_| ());
         assert_eq!(kind(outcome), BackendErrorKind::Unreachable);
     });
 }
