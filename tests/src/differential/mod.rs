@@ -2,8 +2,9 @@
 //!
 //! [`memory::Store`](tairlock_core::memory::Store) is the specification. A sequence of steps, drawn from a
 //! seed, runs on a store with a virtual clock and on a server through
-//! [`Exchange`](tairlock_core::dialect::Exchange). After every step the responses, the values and the
-//! times to live must agree. A sequence that fails is shrunk and reported with its seed.
+//! [`Exchange`](tairlock_core::dialect::Exchange). After every step the responses, the hints to
+//! waiters, the values and the times to live must agree.
+//! A sequence that fails is shrunk and reported with its seed.
 //!
 //! Add an operation in `op_generator.rs`, or in `waiting.rs` if it concerns the queue. Add a write of another
 //! program in `external_write.rs`, and a server with its encodings in `target.rs`.

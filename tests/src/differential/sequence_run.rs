@@ -10,7 +10,7 @@ use tairlock_core::memory::{Health, Store};
 use tairlock_core::{
     dialect::{Capabilities, Command, OpKind, Reply},
     key::slot::{queue_key, waiters_key},
-    op::{Op, Response},
+    op::{Op, QueueMessage, Response},
     time::Timestamp,
 };
 
@@ -41,6 +41,8 @@ pub(super) struct SequenceRun<'a> {
     at: usize,
     /// The operation in progress.
     in_flight: Option<InFlightOp<'a>>,
+    /// The hints that the server has published during that operation.
+    hints: Vec<QueueMessage>,
     /// The possible states of the store: more than one only after a concurrent write.
     stores: Vec<Store>,
     now: Timestamp,
@@ -84,6 +86,7 @@ impl<'a> SequenceRun<'a> {
             steps,
             at: 0,
             in_flight: None,
+            hints: Vec::new(),
             stores: vec![store],
             now: Timestamp::default(),
             clock,
@@ -114,12 +117,14 @@ impl<'a> SequenceRun<'a> {
         Some(NextCommands { commands, takes_time })
     }
 
-    /// Handles the replies and compares the states.
+    /// Handles the replies and the hints of a round trip, and compares the states.
     pub(super) fn on_replies(
         &mut self,
         mut replies: Vec<Reply>,
+        hints: &[QueueMessage],
         reach: &mut Reach,
     ) -> Result<(), String> {
+        self.hints.extend(hints.iter().filter(|hint| self.keys.contains(&hint.key)).cloned());
         let states = replies.pop().ok_or("replies are missing")?;
         let mut grant = None;
         match self.steps.get(self.at) {
@@ -224,7 +229,8 @@ impl<'a> SequenceRun<'a> {
         commands
     }
 
-    /// Applies the operation to the store, and keeps the states that agree with the server's answer.
+    /// Applies the operation to the store, and keeps the states that agree with the server's answer
+    /// and hints.
     fn check_answer(
         &mut self,
         op_step: &OpStep,
@@ -235,6 +241,7 @@ impl<'a> SequenceRun<'a> {
             return Err(format!("the server answers {answer:?} without a write id"));
         }
         let (now, external_write) = (self.now, in_flight.concurrent_write_sent());
+        let hints = mem::take(&mut self.hints);
         let mut possible = Vec::new();
         let mut answers = Vec::new();
         // Concurrent operations happen in one order or the other.
@@ -258,16 +265,21 @@ impl<'a> SequenceRun<'a> {
                 if let Some(external_write) = external_write.filter(|_| !write_first) {
                     external_write.play(&mut store, now, self.in_tairstrings);
                 }
-                if answers_match(&spec, answer, op_step.condition, external_write.is_some())
-                    || waiting::answers_match(op, &spec, answer, has_queue)
-                {
+                let sent = Vec::from_iter(store.take_messages().into_iter().map(|(_, hint)| hint));
+                let is_same =
+                    answers_match(&spec, answer, op_step.condition, external_write.is_some())
+                        || waiting::answers_match(op, &spec, answer, has_queue);
+                // A script whose removal of an entry is refused goes on, and may send its hint.
+                if is_same && (sent == hints || op_step.condition == Health::ReadOnly) {
                     possible.push(store);
                 }
-                answers.push(spec);
+                answers.push((spec, sent));
             }
         }
         if possible.is_empty() {
-            return Err(format!("the server answers {answer:?}, the store {answers:?}"));
+            return Err(format!(
+                "the server answers {answer:?} and hints {hints:?}, the store {answers:?}"
+            ));
         }
         self.stores = possible;
         Ok(())

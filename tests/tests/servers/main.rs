@@ -37,7 +37,6 @@ mod own_words;
 mod paused_holder;
 mod permissions;
 mod push;
-mod queue;
 mod real_time;
 mod recovery;
 #[cfg(feature = "tokio")]
