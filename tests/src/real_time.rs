@@ -29,7 +29,7 @@ pub fn await_renewal(lease: &tairlock_core::Lease) {
 }
 
 /// Polls `query` until it returns `Ok`. After [`HANG_TIMEOUT`], returns its last `Err`.
-pub(crate) fn poll<T, E>(query: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+pub fn poll<T, E>(query: impl FnMut() -> Result<T, E>) -> Result<T, E> {
     poll_for(HANG_TIMEOUT, query)
 }
 

@@ -1,8 +1,8 @@
 //! Keys in every state a write can leave them in, and all that is stored about them.
 
-use super::server::Server;
-use super::until;
-use super::words::show;
+use tairlock_tests::{Server, real_time::poll};
+
+use crate::{connection::Call as _, words::show};
 
 /// Writes the keys. Deadlines that are relative, absolute, kept and removed; flags; the versions at
 /// the edges; keys deleted by comparison.
@@ -71,7 +71,7 @@ pub(crate) fn read(server: &Server) -> Result<Vec<String>, String> {
 
 /// Waits until the server holds exactly this.
 pub(crate) fn expect(server: &Server, expected: &[String]) -> Result<(), String> {
-    until(|| {
+    poll(|| {
         let got = read(server)?;
         let differences: Vec<String> = expected
             .iter()

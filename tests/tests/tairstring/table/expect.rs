@@ -2,8 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use crate::support::resp::Protocol;
-use crate::support::words;
+use tairlock_tests::test_server::Protocol;
+
+use crate::words;
 
 pub(crate) struct Expected(Vec<ExpectedLine>);
 

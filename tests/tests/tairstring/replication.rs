@@ -1,22 +1,12 @@
 //! Tests of the commands that replicas and the AOF receive, and of a replica's state.
 
-mod support;
-
 use std::fs;
-use std::path::Path;
 
-use support::resp::read_value;
-use support::server::Server;
-use support::{state, until};
+use tairlock_tests::{Server, real_time::poll, resp, server::Builder};
 
-fn main() {
-    support::run(&[
-        ("propagated", propagated),
-        ("replica_follows", replica_follows),
-        ("replica_loads", replica_loads),
-        ("replica_refuses_writes", replica_refuses_writes),
-    ])
-}
+use crate::{connection::Call as _, start, state};
+
+on_each_server!(propagated, replica_follows, replica_loads, replica_refuses_writes);
 
 /// A command, and what goes into the stream for it; `<ms>` is a deadline not long from now.
 const PROPAGATED: &[(&str, &[&str])] = &[
@@ -61,14 +51,14 @@ const PROPAGATED: &[(&str, &[&str])] = &[
 ];
 
 /// The AOF holds what replicas are sent, and before the reply with `appendfsync always`.
-fn propagated(binary: &Path) -> Result<(), String> {
-    let aof = ["--appendonly", "yes", "--appendfsync", "always"];
-    let server = Server::start(binary, &aof)?;
+fn propagated(kind: &Builder) -> Result<(), String> {
+    let aof = [["appendonly", "yes"], ["appendfsync", "always"]];
+    let server = start(kind, &aof)?;
     let mut failures = Vec::new();
-    let mut seen = commands(server.dir())?.len();
+    let mut seen = commands(&server)?.len();
     for (line, expected) in PROPAGATED {
         server.call(line)?;
-        let all = commands(server.dir())?;
+        let all = commands(&server)?;
         let new: Vec<&str> = all[seen..]
             .iter()
             .map(String::as_str)
@@ -81,12 +71,7 @@ fn propagated(binary: &Path) -> Result<(), String> {
             failures.push(format!("{line}\n    expected {expected:?}\n    got {new:?}"));
         }
     }
-    if failures.is_empty() {
-        eprintln!("{} rows of propagation", PROPAGATED.len());
-        Ok(())
-    } else {
-        Err(failures.join("\n"))
-    }
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
 
 fn alike(new: &str, expected: &str) -> bool {
@@ -102,8 +87,9 @@ fn alike(new: &str, expected: &str) -> bool {
 }
 
 /// The commands in the part of the AOF that grows.
-fn commands(dir: &Path) -> Result<Vec<String>, String> {
-    let entries = fs::read_dir(dir.join("appendonlydir")).map_err(|error| error.to_string())?;
+fn commands(server: &Server) -> Result<Vec<String>, String> {
+    let entries = fs::read_dir(server.config_file().with_file_name("appendonlydir"))
+        .map_err(|error| error.to_string())?;
     let file = entries
         .flatten()
         .map(|entry| entry.path())
@@ -113,20 +99,17 @@ fn commands(dir: &Path) -> Result<Vec<String>, String> {
     let mut rest = bytes.as_slice();
     let mut commands = Vec::new();
     while !rest.is_empty() {
-        let mut raw = Vec::new();
-        read_value(&mut rest, &mut raw).map_err(|error| error.to_string())?;
-        // None of the words here has a line end in it: every second line is a word.
-        let text = String::from_utf8_lossy(&raw).into_owned();
-        let words: Vec<&str> = text.lines().skip(2).step_by(2).collect();
-        commands.push(words.join(" "));
+        let command = resp::command(rest).map_err(|error| error.to_string())?;
+        let (words, length) = command.ok_or("half a command")?;
+        commands.push(String::from_utf8_lossy(&words.join(&b' ')).into_owned());
+        rest = &rest[length..];
     }
     Ok(commands)
 }
 
-fn replica_of(primary: &Server, binary: &Path) -> Result<Server, String> {
-    let port = primary.port().to_string();
-    let replica = Server::start(binary, &["--replicaof", "127.0.0.1", &port])?;
-    until(|| match replica.info("master_link_status")?.as_str() {
+fn replica_of(primary: &Server, kind: &Builder) -> Result<Server, String> {
+    let replica = start(&kind.clone().replica_of(primary), &[])?;
+    poll(|| match replica.info("master_link_status")?.as_str() {
         "up" => Ok(()),
         other => Err(format!("the link is {other}")),
     })?;
@@ -134,9 +117,9 @@ fn replica_of(primary: &Server, binary: &Path) -> Result<Server, String> {
 }
 
 /// Written after the replica came: the stream.
-fn replica_follows(binary: &Path) -> Result<(), String> {
-    let primary = Server::start(binary, &[])?;
-    let replica = replica_of(&primary, binary)?;
+fn replica_follows(kind: &Builder) -> Result<(), String> {
+    let primary = start(kind, &[])?;
+    let replica = replica_of(&primary, kind)?;
     state::write(&primary)?;
     let state = state::read(&primary)?;
     state::check_deadlines(&state)?;
@@ -145,12 +128,12 @@ fn replica_follows(binary: &Path) -> Result<(), String> {
 }
 
 /// Written before the replica came: the RDB.
-fn replica_loads(binary: &Path) -> Result<(), String> {
-    let primary = Server::start(binary, &[])?;
+fn replica_loads(kind: &Builder) -> Result<(), String> {
+    let primary = start(kind, &[])?;
     state::write(&primary)?;
     let state = state::read(&primary)?;
     state::check_deadlines(&state)?;
-    let replica = replica_of(&primary, binary)?;
+    let replica = replica_of(&primary, kind)?;
     state::expect(&replica, &state)?;
     same_digest(&primary, &replica)
 }
@@ -164,12 +147,12 @@ fn same_digest(primary: &Server, replica: &Server) -> Result<(), String> {
     }
 }
 
-fn replica_refuses_writes(binary: &Path) -> Result<(), String> {
+fn replica_refuses_writes(kind: &Builder) -> Result<(), String> {
     const READONLY: &str = "-READONLY You can't write against a read only replica.\r\n";
-    let primary = Server::start(binary, &[])?;
-    let replica = replica_of(&primary, binary)?;
+    let primary = start(kind, &[])?;
+    let replica = replica_of(&primary, kind)?;
     primary.must("EXSET k a", "+OK\r\n")?;
-    until(|| replica.must("EXGET k", "*2\r\n$1\r\na\r\n:1\r\n"))?;
+    poll(|| replica.must("EXGET k", "*2\r\n$1\r\na\r\n:1\r\n"))?;
     for line in [
         "CAS k a b",
         "CAS gone a b",

@@ -1,27 +1,31 @@
 //! Tests that written values survive AOF, rewritten AOF, RDB, DUMP and RESTORE.
 
-mod support;
+use tairlock_tests::{Server, real_time::poll, server::Builder, test_server::Protocol};
 
-use std::path::Path;
-
-use support::resp::Protocol;
-use support::server::Server;
-use support::{state, until, words};
+use crate::{
+    connection::{Call as _, Connection},
+    start, state, words,
+};
 
 /// `always`, so that a killed server has lost nothing it had confirmed.
-const AOF: &[&str] =
-    &["--appendonly", "yes", "--appendfsync", "always", "--aof-use-rdb-preamble", "no"];
+const AOF: &[[&str; 2]] =
+    &[["appendonly", "yes"], ["appendfsync", "always"], ["aof-use-rdb-preamble", "no"]];
 
-fn main() {
-    support::run(&[
-        ("aof", aof),
-        ("rewritten_aof", rewritten_aof),
-        ("rewritten_aof_with_rdb_preamble", rewritten_aof_with_preamble),
-        ("rdb", rdb),
-        ("debug_reload", debug_reload),
-        ("dump_and_restore", dump_and_restore),
-        ("broken_dump", broken_dump),
-    ])
+on_each_server!(
+    aof,
+    rewritten_aof,
+    rewritten_aof_with_preamble,
+    rdb,
+    debug_reload,
+    dump_and_restore,
+    broken_dump,
+);
+
+/// Kills the server, starts it anew on the same files, and expects this state.
+fn survives_a_crash(mut server: Server, state: &[String]) -> Result<(), String> {
+    server.kill();
+    server.restart().map_err(|error| error.to_string())?;
+    state::expect(&server, state)
 }
 
 /// Writes all there is to write, and returns the state.
@@ -32,31 +36,29 @@ fn written(server: &Server) -> Result<Vec<String>, String> {
     Ok(state)
 }
 
-fn aof(binary: &Path) -> Result<(), String> {
-    let mut server = Server::start(binary, AOF)?;
+fn aof(kind: &Builder) -> Result<(), String> {
+    let server = start(kind, AOF)?;
     let before = written(&server)?;
-    server.crash_and_restart()?;
-    state::expect(&server, &before)
+    survives_a_crash(server, &before)
 }
 
-fn rewritten_aof(binary: &Path) -> Result<(), String> {
-    rewrite(Server::start(binary, AOF)?)
+fn rewritten_aof(kind: &Builder) -> Result<(), String> {
+    rewrite(start(kind, AOF)?)
 }
 
-fn rewritten_aof_with_preamble(binary: &Path) -> Result<(), String> {
-    let args = [&AOF[..AOF.len() - 1], &["yes"]].concat();
-    rewrite(Server::start(binary, &args)?)
+fn rewritten_aof_with_preamble(kind: &Builder) -> Result<(), String> {
+    rewrite(start(kind, &[AOF, &[["aof-use-rdb-preamble", "yes"]]].concat())?)
 }
 
-fn rewrite(mut server: Server) -> Result<(), String> {
+fn rewrite(server: Server) -> Result<(), String> {
     let before = written(&server)?;
-    let bases = || base_files(server.dir());
+    let bases = || base_files(&server);
     let old = bases();
     server.call("BGREWRITEAOF")?;
-    until(|| {
+    poll(|| {
         let running = server.info("aof_rewrite_in_progress")? != "0";
         if running || bases() == old {
-            return Err("the rewrite does not end".into());
+            return Err("the rewrite does not end".to_owned());
         }
         Ok(())
     })?;
@@ -70,12 +72,11 @@ fn rewrite(mut server: Server) -> Result<(), String> {
     if after == before {
         return Err("nothing was written after the rewrite".into());
     }
-    server.crash_and_restart()?;
-    state::expect(&server, &after)
+    survives_a_crash(server, &after)
 }
 
-fn base_files(dir: &Path) -> Vec<String> {
-    let entries = std::fs::read_dir(dir.join("appendonlydir"));
+fn base_files(server: &Server) -> Vec<String> {
+    let entries = std::fs::read_dir(server.config_file().with_file_name("appendonlydir"));
     let names = entries.into_iter().flatten().flatten();
     let mut bases: Vec<String> = names
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
@@ -85,16 +86,15 @@ fn base_files(dir: &Path) -> Vec<String> {
     bases
 }
 
-fn rdb(binary: &Path) -> Result<(), String> {
-    let mut server = Server::start(binary, &[])?;
+fn rdb(kind: &Builder) -> Result<(), String> {
+    let server = start(kind, &[])?;
     let before = written(&server)?;
     server.must("SAVE", "+OK\r\n")?;
-    server.crash_and_restart()?;
-    state::expect(&server, &before)
+    survives_a_crash(server, &before)
 }
 
-fn debug_reload(binary: &Path) -> Result<(), String> {
-    let server = Server::start(binary, &[])?;
+fn debug_reload(kind: &Builder) -> Result<(), String> {
+    let server = start(kind, &[])?;
     let before = written(&server)?;
     let digest = server.call("DEBUG DIGEST")?;
     server.must("DEBUG RELOAD", "+OK\r\n")?;
@@ -104,8 +104,8 @@ fn debug_reload(binary: &Path) -> Result<(), String> {
     state::expect(&server, &before)
 }
 
-fn dump_and_restore(binary: &Path) -> Result<(), String> {
-    let server = Server::start(binary, &[])?;
+fn dump_and_restore(kind: &Builder) -> Result<(), String> {
+    let server = start(kind, &[])?;
     server.must("EXSET k \"a\\x00\\r\\n\" ABS 41 FLAGS 7", "+OK\r\n")?;
     restore(&server, &dump(&server, "k")?, "+OK\r\n")?;
     let copy = "*3\r\n$4\r\na\0\r\n\r\n:41\r\n:7\r\n";
@@ -115,9 +115,9 @@ fn dump_and_restore(binary: &Path) -> Result<(), String> {
 }
 
 /// A value that the module cannot load is refused, and the server lives.
-fn broken_dump(binary: &Path) -> Result<(), String> {
+fn broken_dump(kind: &Builder) -> Result<(), String> {
     const REFUSED: &str = "-ERR Bad data format\r\n";
-    let server = Server::start(binary, &[])?;
+    let server = start(kind, &[])?;
     server.must("EXSET k aaaaaaaaaa", "+OK\r\n")?;
     server.must("DEBUG SET-SKIP-CHECKSUM-VALIDATION 1", "+OK\r\n")?;
     let whole = dump(&server, "k")?;
@@ -148,7 +148,8 @@ fn restore(server: &Server, payload: &[u8], reply: &str) -> Result<(), String> {
     let mut command = words::split("RESTORE copy 4102444800000");
     command.push(payload.to_vec());
     command.push(b"ABSTTL".to_vec());
-    let got =
-        server.connect(Protocol::Resp2)?.call_words(&command).map_err(|error| error.to_string())?;
+    let got = Connection::open(server, Protocol::Resp2)
+        .call(&command)
+        .map_err(|error| error.to_string())?;
     if got == reply.as_bytes() { Ok(()) } else { Err(format!("RESTORE: {}", words::show(&got))) }
 }

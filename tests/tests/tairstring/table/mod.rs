@@ -14,10 +14,12 @@
 
 mod expect;
 
-use crate::support::resp::{Connection, Protocol};
-use crate::support::server::Server;
-use crate::support::{until, words};
+use tairlock_tests::{Server, real_time::poll, test_server::Protocol};
 
+use crate::{
+    connection::{Call as _, Connection},
+    words,
+};
 use expect::Expected;
 
 pub(crate) struct Case {
@@ -93,8 +95,8 @@ impl Case {
         ] {
             server.must(reset, "+OK\r\n")?;
         }
-        let mut first = server.connect(protocol)?;
-        let mut second = server.connect(protocol)?;
+        let mut first = Connection::open(server, protocol);
+        let mut second = Connection::open(server, protocol);
         for row in &self.rows {
             let connection = if row.second { &mut second } else { &mut first };
             if let Err(got) = row.run(connection, protocol) {
@@ -110,10 +112,10 @@ impl Case {
 
 impl Row {
     fn run(&self, connection: &mut Connection, protocol: Protocol) -> Result<(), String> {
-        let mut check = |words: &[Vec<u8>]| self.check(connection.call_words(words), protocol);
+        let mut check = |words: &[Vec<u8>]| self.check(connection.call(words), protocol);
         match &self.action {
             Action::Ask(words) => check(words),
-            Action::AskUntil(words) => until(|| check(words)),
+            Action::AskUntil(words) => poll(|| check(words)),
             Action::Listen => self.check(connection.receive(), protocol),
         }
     }
