@@ -8,22 +8,25 @@ use std::{
 
 use redis::cluster::{ClusterClient, NodeAddress};
 use tairlock::{Confirm, Key, Token, Ttl, memory::SharedStore};
-use tairlock_core::{op::Op, time};
+use tairlock_core::{driver::redis::deployment::Deployment, op::Op, time};
 
 use crate::{
     deployment::{Cluster, Replicated, Sentinels},
     hosted::Hosted,
+    own_server::OwnServer,
     proxy::Proxy,
     real_time::wait_until,
     server::{Builder, Server, Twemproxy},
 };
 
-/// The server under test: the embedded one, or a real one that starts when it is first needed.
+/// The server under test: the embedded one, a real one that starts when it is needed, or a user's.
 pub enum TestServer {
     /// The embedded server.
     Memory(Arc<SharedStore>),
     /// A real server.
     Real(Box<LazyServers>),
+    /// A user's own server.
+    Own(Arc<OwnServer>),
 }
 
 /// Servers that start when they are first needed, and connections to inspect them.
@@ -82,6 +85,8 @@ pub enum Endpoint {
     Sentinel(String, Vec<String>),
     /// On a quorum of these.
     Quorum(Vec<String>),
+    /// As a service's settings name it, with its password and its certificates.
+    Parsed(Deployment),
 }
 
 impl From<String> for Endpoint {
@@ -160,7 +165,11 @@ impl TestServer {
     /// The time that is added to each reply for its clients.
     #[must_use]
     pub fn round_trip(&self) -> Duration {
-        if let Self::Real(real) = self { real.round_trip } else { Duration::ZERO }
+        match self {
+            Self::Memory(_) => Duration::ZERO,
+            Self::Real(real) => real.round_trip,
+            Self::Own(own) => own.round_trip,
+        }
     }
 
     /// Whether it is several servers for locks and nothing else.
@@ -174,7 +183,11 @@ impl TestServer {
     pub fn confirm(&self) -> Option<Confirm> {
         let confirmed =
             matches!(self, Self::Real(real) if matches!(real.kind, DeploymentKind::Replicated));
-        confirmed.then(|| Confirm::replicas(1))
+        if let Self::Own(own) = self {
+            own.config.confirm
+        } else {
+            confirmed.then(|| Confirm::replicas(1))
+        }
     }
 
     fn lazy(kind: DeploymentKind, start: fn() -> Builder, protocol: Protocol) -> Self {
@@ -188,6 +201,7 @@ impl TestServer {
         match self {
             Self::Memory(store) => Endpoint::Store(Arc::clone(store)),
             Self::Real(real) => real.endpoint(),
+            Self::Own(own) => Endpoint::Parsed(own.deployment.clone()),
         }
     }
 
@@ -199,7 +213,7 @@ impl TestServer {
                 let token = store.token(&key_of(key), time::now());
                 token.expect("a lock").map(|token| token.as_bytes().to_vec())
             }),
-            Self::Real(real) => majority(real.query(redis::cmd("GET").arg(key))),
+            _ => majority(self.query("GET", key, &[])),
         }
     }
 
@@ -209,7 +223,7 @@ impl TestServer {
         match self {
             Self::Memory(store) => store
                 .with_store(|store| !matches!(store.token(&key_of(key), time::now()), Ok(None))),
-            Self::Real(real) => real.query(redis::cmd("EXISTS").arg(key)).contains(&true),
+            _ => self.query("EXISTS", key, &[]).contains(&true),
         }
     }
 
@@ -234,7 +248,7 @@ impl TestServer {
                 };
                 store.expires(&key_of(key), now).map(left)
             }),
-            Self::Real(real) => match majority(real.query::<i64>(redis::cmd("PTTL").arg(key))) {
+            _ => match majority(self.query::<i64>("PTTL", key, &[])) {
                 -2 => None,
                 -1 => Some(Duration::MAX),
                 ms => Some(Duration::from_millis(ms.unsigned_abs())),
@@ -251,8 +265,9 @@ impl TestServer {
             Self::Real(real) => {
                 // A grant does not wait for the minority of a quorum, whose acquire would create the key after its deletion.
                 real.await_agreement(key);
-                real.run(redis::cmd("DEL").arg(key));
+                self.run("DEL", key, &[]);
             }
+            Self::Own(_) => self.run("DEL", key, &[]),
         }
     }
 
@@ -265,7 +280,7 @@ impl TestServer {
                 store.with_store(|store| store.delete(&key, time::now()));
                 store.execute(&Op::Acquire { key, token, ttl }).expect("a free key can be taken");
             }
-            Self::Real(real) => real.run(redis::cmd("SET").arg(key).arg(token).arg("EX").arg(60)),
+            _ => self.run("SET", key, &[token, "EX", "60"]),
         }
     }
 
@@ -273,8 +288,25 @@ impl TestServer {
     pub fn put_foreign(&self, key: &[u8]) {
         match self {
             Self::Memory(store) => store.with_store(|store| store.put_foreign(key_of(key))),
-            Self::Real(real) => real.run(redis::cmd("HSET").arg(key).arg("field").arg("value")),
+            _ => self.run("HSET", key, &["field", "value"]),
         }
+    }
+
+    /// Returns the reply of each inspected server to the command `name` on `key`.
+    fn query<T: redis::FromRedisValue>(&self, name: &str, key: &[u8], args: &[&str]) -> Vec<T> {
+        match self {
+            Self::Memory(_) => unreachable!("the store has no commands"),
+            Self::Real(real) => real.query(redis::cmd(name).arg(key).arg(args)),
+            Self::Own(own) => {
+                let reply = own.query(name, key, args);
+                let reply = reply.and_then(|reply| Ok(redis::from_redis_value(reply)?));
+                vec![reply.unwrap_or_else(|error| panic!("inspecting the server: {error}"))]
+            }
+        }
+    }
+
+    fn run(&self, name: &str, key: &[u8], args: &[&str]) {
+        self.query::<redis::Value>(name, key, args);
     }
 }
 
@@ -401,10 +433,6 @@ impl LazyServers {
             values.iter().all(|value| *value == values[0]) || time::now() > end
         });
     }
-
-    fn run(&self, command: &redis::Cmd) {
-        self.query::<redis::Value>(command);
-    }
 }
 
 fn inspect_connection(server: &Server) -> InspectionConnection {
@@ -442,7 +470,7 @@ impl fmt::Debug for TestServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Memory(_) => "memory",
-            Self::Real(_) => "a real server",
+            Self::Real(_) | Self::Own(_) => "a real server",
         })
     }
 }

@@ -128,9 +128,9 @@ pub(super) fn any_bytes_are_a_valid_key(context: Context<'_>) {
     keys.truncate(context.rounds(256) as usize);
     keys.extend([b"a}b{c".to_vec(), b"{}".to_vec(), b"\r\n$1\r\n".to_vec(), vec![0; 300]]);
     for bytes in keys {
-        let key = [context.name.as_bytes(), b":", &bytes[..]].concat();
+        let key = context.key(bytes);
         let guard = take(&*client, &crate::driver::LockOptions::new(&key));
-        assert_eq!(guard.lease().key().as_bytes(), key);
+        assert_eq!(guard.lease().key().as_bytes(), context.stored(&key));
         assert!(context.test_server.exists(&key), "{key:?}");
         assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
         assert!(context.test_server.is_released(&key), "{key:?}");
@@ -138,11 +138,10 @@ pub(super) fn any_bytes_are_a_valid_key(context: Context<'_>) {
 }
 
 pub(super) fn prefix_and_label_are_stored(context: Context<'_>) {
-    let prefix = context.key("app:");
-    let config = Config { prefix: prefix.clone(), label: Some("worker-3"), ..Config::default() };
+    let [prefix, whole, _] = ["app:", "app:k", "app:other"].map(|key| context.key(key));
+    let config = Config { prefix, label: Some("worker-3"), ..Config::default() };
     let guard = take(&*context.client_with(&config), &crate::driver::LockOptions::new("k"));
-    let whole = [&prefix[..], b"k"].concat();
-    assert_eq!(guard.lease().key().as_bytes(), whole);
+    assert_eq!(guard.lease().key().as_bytes(), context.stored(&whole));
     let token = context.test_server.get(&whole).expect("the key is there");
     assert!(token.starts_with(b"worker-3@"), "{}", token.escape_ascii());
 
@@ -167,7 +166,7 @@ pub(super) fn close_releases_all_and_grants_nothing(context: Context<'_>) {
     assert!(client.close(), "every release is answered");
     for (number, guard) in guards.iter().enumerate() {
         assert!(!guard.lease().is_held() && guard.lease().wait_lost(Duration::ZERO).is_some());
-        assert!(context.test_server.is_released(&context.key(&format!("k{number}"))));
+        assert!(context.test_server.is_released(&context.key(format!("k{number}"))));
     }
     assert!(matches!(client.acquire(&context.options("k")), Err(Error::Closed)));
     assert!(matches!(client.another().try_acquire(&context.options("k")), Err(Error::Closed)));

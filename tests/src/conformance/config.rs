@@ -47,7 +47,7 @@ pub(super) fn invalid_ttl_and_key_are_refused(context: Context<'_>) {
     }
     assert_refused(&*client, &LockOptions::new(""), &ConfigError::EmptyKey.into());
     let huge = vec![b'k'; Key::MAX_LEN + 1];
-    let refused = ConfigError::KeyTooLong { len: huge.len(), max: Key::MAX_LEN };
+    let refused = ConfigError::KeyTooLong { len: context.stored(&huge).len(), max: Key::MAX_LEN };
     assert_refused(&*client, &LockOptions::new(huge), &refused.into());
     // The shortest and the longest valid TTL; a busy machine may be too slow for the shortest.
     let short = client.try_acquire(&context.options("short").ttl(10).fixed());

@@ -21,7 +21,7 @@ pub(super) fn candidates_lead_one_after_the_other(context: Context<'_>) {
         assert_eq!((leader.payload(), leader.label()), (Some("10.0.0.1:80"), None));
         assert_eq!((leader.term(), leader.is_own()), (Some(guard.term().number()), is_own));
         let since = leader.since().expect("the server's time");
-        assert!(since <= SystemTime::now() + Duration::from_secs(1));
+        assert!(since <= SystemTime::now() + Duration::from_secs(1), "the clocks differ");
         assert!(since >= SystemTime::now() - HANG_TIMEOUT);
     }
     let busy = second.campaign(&later.clone().wait(Duration::ZERO)).map(drop).unwrap_err();

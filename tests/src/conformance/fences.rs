@@ -15,6 +15,10 @@ use crate::{
 
 const SOON: Duration = Duration::from_secs(10);
 
+fn record_key(context: &Context<'_>, lock: &str) -> Key {
+    fence_key(&Key::new(context.stored(&context.key(lock))).expect("a key"))
+}
+
 /// Fences increase however a lock changes hands.
 pub(super) fn fences_increase(context: Context<'_>) {
     let (client, other) = (context.client(), context.client());
@@ -100,11 +104,10 @@ pub(super) fn fenced_lock_excludes_and_is_renewed(context: Context<'_>) {
 /// Unused counters pile up. Here each lock has one fence key, which expires.
 pub(super) fn fence_record_expires(context: Context<'_>) {
     let client = context.client();
-    let key = Key::new(context.key("a}b{")).expect("a key");
     for _ in 0..3 {
         drop(take(&*client, &context.options("a}b{").fenced().wait(10_000)));
     }
-    let record_key = fence_key(&key);
+    let record_key = record_key(&context, "a}b{");
     let week = Duration::from_secs(7 * 24 * 3600);
     let left = context.test_server.ttl(record_key.as_bytes()).expect("it is kept");
     assert!(left > week - Duration::from_secs(60), "{left:?}");
@@ -117,7 +120,7 @@ fn with_retention(secs: u64) -> Config {
 
 #[track_caller]
 fn assert_kept(context: &Context<'_>, key: &str, secs: RangeInclusive<u64>) {
-    let record_key = fence_key(&Key::new(context.key(key)).expect("a key"));
+    let record_key = record_key(context, key);
     let left = context.test_server.ttl(record_key.as_bytes()).expect("it is kept");
     assert!(secs.contains(&left.as_secs()), "{key}: {left:?}");
 }
@@ -156,8 +159,7 @@ pub(super) fn handed_over_fence_has_the_waiters_retention(context: Context<'_>) 
 
 pub(super) fn invalid_fence_record_is_refused(context: Context<'_>) {
     let client = context.client();
-    let key = Key::new(context.key("k")).expect("a key");
-    let record_key = fence_key(&key);
+    let record_key = record_key(&context, "k");
     for text in ["", "7", "nonsense", "9007199254740991 x", "99999999999999999999999 x"] {
         context.test_server.steal(record_key.as_bytes(), text);
         let error =

@@ -23,6 +23,7 @@ pub use self::capability::Capability;
 use crate::{
     LONG_TIMEOUT,
     driver::{Config, Driver, ElectionOptions, LockOptions, TestClient, TestGuard, ValueOptions},
+    targets::ROUND_TRIPS,
     test_server::TestServer,
 };
 
@@ -63,17 +64,31 @@ impl Context<'_> {
 
     /// This trial's key called `key`.
     #[must_use]
-    pub fn key(&self, key: &str) -> Vec<u8> {
-        format!("{}:{key}", self.name).into_bytes()
+    pub fn key(&self, key: impl AsRef<[u8]>) -> Vec<u8> {
+        self.recorded([self.name.as_bytes(), b":", key.as_ref()].concat())
+    }
+
+    /// Returns `key`, which a user's server deletes after the case. Every key must pass here.
+    fn recorded(&self, key: Vec<u8>) -> Vec<u8> {
+        if let TestServer::Own(own) = self.test_server {
+            own.record(&key);
+        }
+        key
+    }
+
+    /// Returns the name of `key` in leases and errors. On a user's server, clients have a prefix.
+    fn stored(&self, key: &[u8]) -> Vec<u8> {
+        if let TestServer::Own(own) = self.test_server { own.stored(key) } else { key.to_vec() }
     }
 
     /// A TTL of at least so many milliseconds, for a case that waits for a renewal or an expiry.
     #[must_use]
     pub fn ttl(&self, ms: u64) -> u64 {
-        ms.max(if self.is_distant() { DISTANT_TTL } else { SHORTEST_TTL })
+        let is_near = self.test_server.round_trip() < ROUND_TRIPS[0] / 2;
+        ms.max(if is_near { SHORTEST_TTL } else { DISTANT_TTL })
     }
 
-    /// Whether a proxy delays the server's replies.
+    /// Whether a proxy delays the server's replies, or the server is a user's.
     #[must_use]
     pub fn is_distant(&self) -> bool {
         !self.test_server.round_trip().is_zero()
@@ -321,6 +336,11 @@ const SINGLE_SERVER_CASES: &[(&str, Case)] = &[
         ways::both(context, values::closed_client_writes_nothing)
     }),
 ];
+
+/// Returns whether `case` needs only plain locks.
+pub(crate) fn is_of_locks(case: &str) -> bool {
+    LOCK_CASES.iter().any(|(name, _)| *name == case)
+}
 
 /// Returns the cases that apply to `test_server`, by name.
 pub fn cases(

@@ -24,13 +24,19 @@ fn run(client: &dyn TestClient, options: &OnceOptions, result: &str) -> Result<S
     Ok(ran.map_or("skipped".to_owned(), |bytes| String::from_utf8(bytes).expect("text")))
 }
 
+/// Returns the options of this trial's work called `key`, and notes the key of its record.
+fn options_of(context: Context<'_>, key: &str) -> OnceOptions {
+    _ = context.key(format!("{key}:tairlock:once"));
+    OnceOptions::new(context.key(key))
+}
+
 fn lifetime_of_record(context: Context<'_>) -> Duration {
     context.test_server.ttl(&context.key("k:tairlock:once")).expect("a record")
 }
 
 pub(super) fn stores_its_result_for_keep(context: Context<'_>) {
     let (first, second) = (context.client(), context.client());
-    let options = OnceOptions::new(context.key("k"));
+    let options = options_of(context, "k");
     let hurried = OnceOptions { wait: Duration::ZERO, ..options.clone() };
     let ran = first.once(&options, &mut |_| {
         assert_eq!(elsewhere(|| run(&*second, &hurried, "second")).expect("busy"), "skipped");
@@ -49,7 +55,7 @@ pub(super) fn stores_its_result_for_keep(context: Context<'_>) {
 }
 
 pub(super) fn tries_again_after_an_error(context: Context<'_>) {
-    let options = OnceOptions::new(context.key("k"));
+    let options = options_of(context, "k");
     let failed = context.client().once(&options, &mut |_| Err(DECLINED));
     assert!(matches!(failed, Err(Error::NoDefaultClient)), "{failed:?}");
     assert_eq!(run(&*context.client(), &options, "second").expect("it runs"), "second");
@@ -57,7 +63,7 @@ pub(super) fn tries_again_after_an_error(context: Context<'_>) {
 
 pub(super) fn reports_an_unknown_outcome(context: Context<'_>) {
     let (first, second) = (context.client(), context.client());
-    let options = OnceOptions::new(context.key("k"));
+    let options = options_of(context, "k");
     let reruns = OnceOptions { rerun_unknown: true, ..options.clone() };
     let assert_unknown = || {
         let found = run(&*second, &options, "second");
@@ -86,7 +92,7 @@ pub(super) fn reports_an_unknown_outcome(context: Context<'_>) {
 pub(super) fn keeps_the_record_of_a_later_run(context: Context<'_>) {
     let (first, second) = (context.client(), context.client());
     for (key, late) in [("ok", Ok(b"first".to_vec())), ("err", Err(DECLINED))] {
-        let options = OnceOptions::new(context.key(key));
+        let options = options_of(context, key);
         let reruns = OnceOptions { rerun_unknown: true, ..options.clone() };
         let ended = first.once(&options, &mut |_| {
             context.test_server.delete(&options.key);
@@ -102,7 +108,7 @@ pub(super) fn keeps_the_record_of_a_later_run(context: Context<'_>) {
 
 pub(super) fn computes_a_cold_key_once(context: Context<'_>) {
     let (clients, runs) = ([context.client(), context.client()], AtomicU8::new(0));
-    let options = OnceOptions::new(context.key("k"));
+    let options = options_of(context, "k");
     let call = |client: &dyn TestClient| {
         let ran = client.once(&options, &mut |_| Ok(vec![runs.fetch_add(1, Ordering::SeqCst)]));
         assert_eq!(ran.expect("a result"), Some(vec![0]));
@@ -117,6 +123,9 @@ pub(super) fn computes_a_cold_key_once(context: Context<'_>) {
 
 pub(super) fn lists_unknown_outcomes(context: Context<'_>) {
     let client = context.client_with(&Config { prefix: context.key("*"), ..Config::default() });
+    for stored in ["*a", "*a*", "*ab", "*b]", "*c"] {
+        options_of(context, stored);
+    }
     for key in ["a", "a*", "ab", "b]"] {
         let failed = client.once(&OnceOptions::new(key), &mut |attempt| {
             attempt.mark_unknown();

@@ -41,7 +41,7 @@ pub(super) fn detached_lease_is_resumed_once(context: Context<'_>) {
     let lease = guard.lease().clone();
     let detached = guard.detach().expect("it is held");
     assert_eq!(lease.state(), LeaseState::Released);
-    assert_eq!(detached.key().as_bytes(), options.key);
+    assert_eq!(detached.key().as_bytes(), context.stored(&options.key));
     assert_busy(&*first, &options);
     assert!(first.close(), "there is nothing to release");
     let copy: DetachedLease = detached.to_secret().parse().expect("the same");

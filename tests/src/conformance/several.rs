@@ -26,14 +26,15 @@ pub(super) fn several_locks_are_all_held_or_none(context: Context<'_>) {
     let all = ["c", "a", "b"].map(|key| context.options(key));
     let guards = one.acquire_all(&all).expect("free locks");
     let keys: Vec<_> = guards.leases().iter().map(|lease| lease.key().as_bytes()).collect();
-    assert_eq!(keys, ["a", "b", "c"].map(|key| context.key(key)));
+    assert_eq!(keys, ["a", "b", "c"].map(|key| context.stored(&context.key(key))));
     all.iter().for_each(|options| assert_busy(&*two, options));
     assert_eq!(guards.release().expect("release"), [ReleaseOutcome::Released; 3]);
 
     let holder = take(&*one, &context.options("b"));
     // No lock is retained that the caller never got.
     let error = two.acquire_all(&all.clone().map(|options| options.min_hold(5_000))).err();
-    assert!(matches!(&error, Some(Error::Busy { key, .. }) if key.as_bytes() == context.key("b")));
+    let busy = context.stored(&context.key("b"));
+    assert!(matches!(&error, Some(Error::Busy { key, .. }) if key.as_bytes() == busy));
     for key in ["a", "c"] {
         drop(take(&*one, &context.options(key).wait(60_000).ttl(60_000)));
     }
@@ -56,7 +57,8 @@ pub(super) fn loss_of_one_of_several_locks_is_reported(context: Context<'_>) {
     let guards = client.acquire_all(&all).expect("free locks");
     context.test_server.delete(&context.key("b"));
     let (key, reason) = guards.leases().wait_lost(HANG_TIMEOUT).expect("a loss");
-    assert_eq!((key.as_bytes(), reason), (&context.key("b")[..], LossReason::KeyMissing));
+    assert_eq!(key.as_bytes(), context.stored(&context.key("b")));
+    assert_eq!(reason, LossReason::KeyMissing);
     assert!(!guards.leases().is_held());
     let outcomes = guards.release().expect("release");
     assert_eq!(outcomes[0], ReleaseOutcome::Released);
@@ -156,11 +158,12 @@ pub(super) fn key_of_several_locks_has_one_mode(context: Context<'_>) {
 
 pub(super) fn lease_is_found_by_its_key_without_prefix(context: Context<'_>) {
     let client = context.client_with(&Config { prefix: context.key(""), ..Config::default() });
+    let keys = ["a", "b", "c"].map(|key| (key, context.stored(&context.key(key))));
     let guards = client.acquire_all(&["c", "a", "b"].map(LockOptions::new)).expect("free locks");
-    for key in ["a", "b", "c"] {
-        for name in [key.as_bytes(), &context.key(key)] {
+    for (key, whole) in keys {
+        for name in [key.as_bytes(), &whole] {
             let lease = guards.leases().get(name).expect("its lease");
-            assert_eq!(lease.key().as_bytes(), context.key(key));
+            assert_eq!(lease.key().as_bytes(), whole);
         }
     }
     assert!(guards.leases().get("d").is_none());

@@ -11,8 +11,8 @@ use crate::{
 };
 
 /// Returns this trial's key called `name`. All of them have one hash tag.
-fn key(context: Context<'_>, name: &str) -> String {
-    format!("{{{}}}:{name}", context.name)
+fn key(context: Context<'_>, name: &str) -> Vec<u8> {
+    context.recorded(format!("{{{}}}:{name}", context.name).into())
 }
 
 fn values<const N: usize>(context: Context<'_>, names: [&str; N]) -> [ValueOptions; N] {
@@ -171,7 +171,7 @@ fn late_write_is_refused(context: Context<'_>, part: Part) {
             Ok(())
         });
         assert!(
-            matches!(&late, Err(Error::Lost { key, .. }) if key.as_bytes() == lock.key),
+            matches!(&late, Err(Error::Lost { key, .. }) if key.as_bytes() == context.stored(&lock.key)),
             "{late:?}"
         );
         assert_eq!(read(&*client, value), [name]);

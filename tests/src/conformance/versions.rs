@@ -189,8 +189,9 @@ pub(super) fn no_increment_is_lost_to_removals(context: ValueContext<'_>) {
                 })
             })
             .collect();
-        writers.into_iter().for_each(|writer| writer.join().expect("a writer"));
+        let written: Vec<_> = writers.into_iter().map(|writer| writer.join()).collect();
         over.store(true, Ordering::Relaxed);
+        written.into_iter().for_each(|written| written.expect("a writer"));
         takers.into_iter().for_each(|taker| taker.join().expect("a taker"));
     });
     let left = context.client().value(&context.value_options("n")).read().expect("read");

@@ -44,6 +44,20 @@ macro_rules! lock_with {
 }
 use lock_with;
 
+/// The client's `$builder` with the servers of `$deployment`.
+macro_rules! deployed {
+    ($builder:expr, $deployment:expr) => {{
+        use tairlock_core::driver::redis::deployment::Deployment;
+        match $deployment {
+            Deployment::Server(server) => $builder.redis_client(server),
+            Deployment::Cluster(seeds) => $builder.cluster_clients(seeds),
+            Deployment::Sentinel(primary, all) => $builder.sentinel_clients(primary, all),
+            Deployment::Quorum(members) => $builder.quorum_clients(members),
+        }
+    }};
+}
+use deployed;
+
 use crate::test_server::{Endpoint, TestServer};
 
 /// Declares the drivers: a module each, [`all`] of them, and `for_each_driver!`. The first argument is a
@@ -97,7 +111,11 @@ pub trait Driver: Send + Sync {
     ) -> Result<Box<dyn TestClient>, Error> {
         let endpoint = config.endpoint().or_else(|| Some(test_server.endpoint()));
         let confirm = config.confirm.or_else(|| test_server.confirm());
-        self.connect(&Config { endpoint, confirm, ..config.clone() })
+        let config = Config { endpoint, confirm, ..config.clone() };
+        match test_server {
+            TestServer::Own(own) => self.connect(&own.configure(&config)),
+            _ => self.connect(&config),
+        }
     }
 
     /// Blocks every thread of the driver's executor for `duration`, if it has an executor of its own.

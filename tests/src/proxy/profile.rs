@@ -44,6 +44,8 @@ pub enum Profile {
     NilIfBusy,
     /// The commands of scripts are listed but switched off, as they are in Garnet by default.
     ScriptsOff,
+    /// Other clients' commands run between those of a script, as in Garnet with `--lua` alone.
+    NotAtomic,
 }
 
 impl Profile {
@@ -108,6 +110,19 @@ const OWN_WORDS: &str = "local server = redis \
     if reply.err:find('Unknown Redis command') then reply.err = ([[WORDS]]):gsub('%%', name) end \
     error(reply) end}, {__index = server}) ";
 
+/// As [`INTEGER_TIME`], and splits a script after its first `HMGET`. `EVALSHA` only keeps that
+/// reply, and the `EVAL` that the client sends next goes on with it. The last argument names which.
+const NOT_ATOMIC: &str = "local server, form, calls = redis, table.remove(ARGV), 0 \
+    local kept = (KEYS[1] or '') .. server.sha1hex(table.concat(ARGV)) \
+    local function split(call) return function(name, ...) calls = calls + 1 \
+    if calls > 1 or name ~= 'HMGET' then return call(name, ...) end \
+    if form == 'EVALSHA' then server.call('SET', kept, cmsgpack.pack(call(name, ...)), 'EX', 1) \
+    error({err = 'NOSCRIPT No matching script.'}) end \
+    local reply = server.call('GETDEL', kept) \
+    return reply and cmsgpack.unpack(reply) or call(name, ...) end end \
+    local redis = setmetatable({call = split(server.call), \
+    pcall = split(server.pcall)}, {__index = server}) ";
+
 /// Does what `SET … NX GET` does, and returns nil in any case.
 const SET_WITHOUT_REPLY: &str = "redis.call('SET', KEYS[1], unpack(ARGV))";
 
@@ -159,6 +174,9 @@ impl StandIn {
                 self.behind(INTEGER_TIME, words)
             }
             Profile::NoTime if is_any(&["EVAL", "EVALSHA"]) => self.behind(NO_TIME, words),
+            Profile::NotAtomic if is_any(&["EVAL", "EVALSHA"]) => {
+                self.behind(NOT_ATOMIC, &[words, &words[..1]].concat())
+            }
             Profile::NilIfBusy if is_any(&["SET"]) && has_options(words, ["NX", "GET"]) => {
                 let script = ["EVAL", SET_WITHOUT_REPLY, "1"].map(Vec::from);
                 Treatment::Rewrite(pack(&[&script, &words[1..]].concat()))

@@ -19,6 +19,8 @@ mod health;
 mod hidden_replicas;
 mod lost_releases;
 #[cfg(feature = "tls")]
+mod own_server;
+#[cfg(feature = "tls")]
 mod panicking_map;
 mod pem;
 mod plain_url;

@@ -1,0 +1,175 @@
+//! [`Survey`]: what a user's server is, and what it lacks.
+
+use tairlock::{Key, doctor::Severity};
+use tairlock_core::{
+    dialect::{
+        Batch, Command, DetectionOptions, Detector, OpKind, Reply, SCAN_START, check_subscribed,
+        check_tracking, enable_tracking, parse_scan, query_client_id, scan,
+        subscribe_invalidations,
+    },
+    driver::redis::reply,
+    sync::lock_ignoring_poison,
+};
+
+use super::{OwnServer, Result, nodes::Nodes};
+use crate::{
+    conformance::{self, Capability},
+    driver::Driver,
+};
+
+/// The key of the trials, without the prefix.
+const KEY: &[u8] = b"survey";
+
+/// The pages of `SCAN`, of 1,000 keys each, from which a listing is too much load.
+const MAX_PAGES: usize = 10;
+
+/// Returns 0 if its key expires while it runs, which takes about two milliseconds.
+const OUTLASTS: &str = "redis.call('SET', KEYS[1], '', 'PX', 1) \
+    for _ = 1, 2000 do if redis.call('EXISTS', KEYS[1]) == 0 then return 0 end end return 1";
+
+/// What a user's server is, and what it lacks.
+#[derive(Debug)]
+pub struct Survey {
+    /// The versions that the server states.
+    pub version: String,
+    /// The commands that tairlock chooses for it.
+    pub commands: String,
+    lacks: Vec<Capability>,
+    /// The doctor's finding on a feature that the server or the user's permissions rule out.
+    missing_feature: Option<String>,
+}
+
+impl Survey {
+    /// Examines `server`.
+    ///
+    /// # Errors
+    /// If no case could pass on it, or if the cases could not read and delete their keys.
+    pub fn of(server: &OwnServer, driver: &dyn Driver) -> Result<Self> {
+        server.record(KEY);
+        // `DEL` comes first, so that nothing is written that cannot be deleted.
+        let needed: [(_, &[_]); 7] = [
+            ("DEL", &[]),
+            ("HSET", &["field", "value"]),
+            ("SET", &["", "EX", "60"]),
+            ("GET", &[]),
+            ("PTTL", &[]),
+            ("EXISTS", &[]),
+            ("DEL", &[]),
+        ];
+        for (name, args) in needed {
+            server.query(name, KEY, args).map_err(|error| {
+                format!(
+                    "the check cannot run {name} in a script: {error}; it needs a primary, `+eval \
+                     +del +hset +set +get +pttl +exists`, and the keys `{}*`, whose beginning you \
+                     can set by TAIRLOCK_PREFIX",
+                    server.prefix
+                )
+            })?;
+        }
+        let report = driver.connect(&server.config)?.doctor()?;
+        if let Some(it) = report.about("locks").find(|it| it.severity == Severity::Critical) {
+            return Err(format!("{}; {}", it.reason, it.remedy).into());
+        }
+        let no_queue = report.about("waiting").filter(|it| it.reason.contains("in no queue"));
+        let missing = report.about("features").chain(no_queue).next();
+        let mut nodes = lock_ignoring_poison(&server.nodes);
+        let key = server.stored(KEY);
+        let outlasts = Command::new("EVAL").arg(OUTLASTS).arg(1).arg(&key[..]);
+        let has = [
+            (
+                Capability::NoExpiryInScripts,
+                matches!(ask(&mut nodes, &key, vec![outlasts])[..], [Reply::Int(1)]),
+            ),
+            (Capability::PlainReadsOfPrimary, reads_primary(&mut nodes, &key)),
+            (Capability::Scan, scans_quickly(&mut nodes, &key)),
+            (Capability::Tracking, tracks(&mut nodes, &key)),
+        ];
+        Ok(Self {
+            version: version(&mut nodes, &key),
+            commands: commands(&mut nodes, server)?,
+            lacks: has.into_iter().filter(|(_, has)| !has).map(|(lacked, _)| lacked).collect(),
+            missing_feature: missing.map(|it| format!("{}; {}", it.reason, it.remedy)),
+        })
+    }
+
+    /// Returns why `case` cannot run on the server, if it cannot.
+    #[must_use]
+    pub fn obstacle(&self, case: &str) -> Option<String> {
+        let feature = self.missing_feature.as_ref().filter(|_| !conformance::is_of_locks(case));
+        let feature = feature.map(|finding| format!("only plain locks are checked: {finding}"));
+        let lacked = self.lacks.iter().find(|capability| capability.is_needed_by(case));
+        feature.or(lacked.map(|capability| match capability {
+            Capability::Scan => format!("needs SCAN, and fewer than {MAX_PAGES},000 keys"),
+            _ => format!("needs {capability}"),
+        }))
+    }
+}
+
+/// Returns the replies to `batch`; none if a proxy closes the connection at an unknown command.
+fn ask(nodes: &mut Nodes, key: &[u8], batch: Batch) -> Vec<Reply> {
+    nodes.send(key, &batch).unwrap_or_default().into_iter().map(reply).collect()
+}
+
+fn version(nodes: &mut Nodes, key: &[u8]) -> String {
+    let Some(Reply::Bytes(info)) = ask(nodes, key, vec![Command::new("INFO").arg("server")]).pop()
+    else {
+        return "does not disclose its version".to_owned();
+    };
+    let is_wanted = |line: &&str| line.contains("_version:") && !line.starts_with("gcc");
+    String::from_utf8_lossy(&info).lines().filter(is_wanted).collect::<Vec<_>>().join(", ")
+}
+
+/// Runs the detection of a client's connection, and names its choices.
+fn commands(nodes: &mut Nodes, server: &OwnServer) -> Result<String> {
+    let prefix = server.prefix.as_bytes();
+    let command_set = server.config.command_set;
+    let detector = Detector::new(DetectionOptions { prefix: prefix.into(), command_set });
+    let key = Key::new(server.stored(b"unused"))?;
+    let mut detection = detector.start(Some(key.clone()));
+    loop {
+        let replies: Vec<_> = match nodes.send(key.as_bytes(), &detection.next_batch()) {
+            Err(_) if detection.on_closed() => {
+                detection = detector.start(Some(key.clone()));
+                continue;
+            }
+            values => values?.into_iter().map(reply).collect(),
+        };
+        if let Some(found) = detection.on_replies(&replies)? {
+            let kinds =
+                [OpKind::Acquire, OpKind::Renew, OpKind::Release, OpKind::Enter, OpKind::Value];
+            return Ok(kinds.map(|it| format!("{it:?}: {}", found.encoding(it).name())).join(", "));
+        }
+    }
+}
+
+/// A replica misses some of the writes that a read follows at once.
+fn reads_primary(nodes: &mut Nodes, key: &[u8]) -> bool {
+    let write_and_read = |number: u64| {
+        [Command::new("SET").arg(key).arg(number).arg("EX").arg(60), Command::new("GET").arg(key)]
+    };
+    let replies = ask(nodes, key, (0..50).flat_map(write_and_read).collect());
+    replies.chunks(2).enumerate().all(|(number, pair)| {
+        matches!(pair, [_, Reply::Bytes(read)] if *read == number.to_string().as_bytes())
+    })
+}
+
+fn scans_quickly(nodes: &mut Nodes, key: &[u8]) -> bool {
+    let mut cursor = SCAN_START;
+    for _ in 0..MAX_PAGES {
+        match parse_scan(ask(nodes, key, scan(cursor, key)).pop()) {
+            Ok((SCAN_START, _)) => return true,
+            Ok((next, _)) => cursor = next,
+            Err(_) => break,
+        }
+    }
+    false
+}
+
+fn tracks(nodes: &mut Nodes, key: &[u8]) -> bool {
+    let [Reply::Int(id)] = ask(nodes, key, vec![query_client_id()])[..] else { return false };
+    let tracking = ask(nodes, key, enable_tracking(Some(id.unsigned_abs()), None));
+    let subscribed = ask(nodes, key, subscribe_invalidations(None));
+    // A subscribed connection accepts no other commands.
+    nodes.close();
+    check_tracking(tracking.first()).and(check_subscribed(subscribed.last())).is_ok()
+}
