@@ -33,8 +33,8 @@ the command set and `confirm` apply as in a service. FILTER selects the cases th
 /// The cases that run at once. One alone would take more than ten minutes at a distance.
 const THREADS: usize = 2;
 
-/// What the run costs the server. `deployments/own_server.rs` checks the numbers.
-const LOAD: &str = "at most 60 connections to each server, and 1,000 keys at a time";
+/// The connections to each server that one case needs at most. `tests/deployments` checks that.
+const CONNECTIONS: usize = 25;
 
 /// One run of the suite.
 struct Check {
@@ -68,8 +68,23 @@ fn check(address: &str, filter: &str) -> Result<ExitCode> {
     let remains = format!("keys may remain that contain {}", server.prefix);
     on_interrupt(remains.clone())?;
     println!("The check writes under the prefix {}", server.prefix);
-    println!("It runs {THREADS} cases at a time, with {LOAD}.");
-    let survey = Survey::of(&server, &*drivers[0]).inspect_err(|_| _ = server.delete_keys(""))?;
+    let survey = Survey::of(&server, &*drivers[0]);
+    let deleted = server.delete_keys("");
+    let survey = survey?;
+    deleted?;
+    let threads = survey.free_connections.map_or(THREADS, |free| THREADS.min(free / CONNECTIONS));
+    if threads == 0 {
+        return Err(format!(
+            "the server admits fewer than {CONNECTIONS} further connections, so the check could \
+             lock other clients out; close some, or raise `maxclients`"
+        )
+        .into());
+    }
+    println!(
+        "It opens at most {} connections to each server. A whole run sends about 100,000 small \
+         commands, and stores less than 1 MB at a time.",
+        threads * CONNECTIONS
+    );
     let check =
         Arc::new(Check { server, survey, others: Mutex::default(), stopped: OnceLock::new() });
     let mut trials = Vec::new();
@@ -78,7 +93,7 @@ fn check(address: &str, filter: &str) -> Result<ExitCode> {
         trials.extend(cases.enumerate().map(|(number, case)| check.trial(&driver, number, case)));
     }
     let filter = Some(filter.to_owned());
-    let arguments = Arguments { filter, test_threads: Some(THREADS), ..Arguments::default() };
+    let arguments = Arguments { filter, test_threads: Some(threads), ..Arguments::default() };
     let conclusion = libtest_mimic::run(&arguments, trials);
     let is_clean = check.server.delete_keys("").is_ok() && check.stopped.get().is_none();
     if conclusion.num_passed + conclusion.num_failed + conclusion.num_ignored == 0 {
@@ -86,6 +101,9 @@ fn check(address: &str, filter: &str) -> Result<ExitCode> {
     }
     check.summarize(&conclusion, began);
     println!("cleanup:  {}", if is_clean { "all keys are deleted" } else { &remains });
+    if conclusion.has_failed() {
+        println!("A stall can fail a case too. To run one again, pass its name as the FILTER.");
+    }
     Ok(ExitCode::from(u8::from(conclusion.has_failed() || !is_clean)))
 }
 

@@ -1,5 +1,6 @@
 //! [`Survey`]: what a user's server is, and what it lacks.
 
+use redis::InfoDict;
 use tairlock::{Key, doctor::Severity};
 use tairlock_core::{
     dialect::{
@@ -34,6 +35,8 @@ pub struct Survey {
     pub version: String,
     /// The commands that tairlock chooses for it.
     pub commands: String,
+    /// The further connections that it admits, if it discloses its limit.
+    pub free_connections: Option<usize>,
     lacks: Vec<Capability>,
     /// The doctor's finding on a feature that the server or the user's permissions rule out.
     missing_feature: Option<String>,
@@ -85,7 +88,8 @@ impl Survey {
             (Capability::Tracking, tracks(&mut nodes, &key)),
         ];
         Ok(Self {
-            version: version(&mut nodes, &key),
+            version: version(&info(&mut nodes, &key, "server")),
+            free_connections: free_connections(&info(&mut nodes, &key, "clients")),
             commands: commands(&mut nodes, server)?,
             lacks: has.into_iter().filter(|(_, has)| !has).map(|(lacked, _)| lacked).collect(),
             missing_feature: missing.map(|it| format!("{}; {}", it.reason, it.remedy)),
@@ -110,13 +114,23 @@ fn ask(nodes: &mut Nodes, key: &[u8], batch: Batch) -> Vec<Reply> {
     nodes.send(key, &batch).unwrap_or_default().into_iter().map(reply).collect()
 }
 
-fn version(nodes: &mut Nodes, key: &[u8]) -> String {
-    let Some(Reply::Bytes(info)) = ask(nodes, key, vec![Command::new("INFO").arg("server")]).pop()
-    else {
-        return "does not disclose its version".to_owned();
-    };
+/// Returns a section of `INFO`, which is empty if the server refuses that command.
+fn info(nodes: &mut Nodes, key: &[u8], section: &str) -> String {
+    match ask(nodes, key, vec![Command::new("INFO").arg(section)]).pop() {
+        Some(Reply::Bytes(info)) => String::from_utf8_lossy(&info).into_owned(),
+        _ => String::new(),
+    }
+}
+
+fn version(info: &str) -> String {
     let is_wanted = |line: &&str| line.contains("_version:") && !line.starts_with("gcc");
-    String::from_utf8_lossy(&info).lines().filter(is_wanted).collect::<Vec<_>>().join(", ")
+    let lines: Vec<_> = info.lines().filter(is_wanted).collect();
+    if lines.is_empty() { "does not disclose its version".to_owned() } else { lines.join(", ") }
+}
+
+fn free_connections(info: &str) -> Option<usize> {
+    let number = |name| InfoDict::new(info).get::<usize>(name);
+    Some(number("maxclients")?.saturating_sub(number("connected_clients")?))
 }
 
 /// Runs the detection of a client's connection, and names its choices.

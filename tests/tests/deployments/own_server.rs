@@ -67,14 +67,15 @@ impl Watch {
         Self { cli, foreign, monitor, connections }
     }
 
-    /// Asserts that the check has kept its rules, under the `prefix` that it has named.
+    /// Asserts that the check has kept its rules, within the limits that its `output` names.
     #[expect(clippy::print_stdout, reason = "the figures of the manual come from here")]
-    fn end(mut self, prefix: &str) {
+    fn end(mut self, output: &str) {
+        let prefix = word_after(output, "prefix ");
         redis::cmd("ECHO").arg("the end").exec(&mut self.cli).expect("ECHO");
         let lines = self.monitor.join().expect("no panic");
         let peak = self.connections[1] - self.connections[0];
         println!("{} commands, and at most {peak} connections", lines.len());
-        assert!(peak <= 60, "{peak} connections");
+        assert!(peak <= word_after(output, "opens at most ").parse().expect("a number"));
         let is_keyless = |line: &str| {
             let name = line.split('"').nth(1).expect("a command").to_uppercase();
             // The stand-ins for Tair answer `INFO` by a script.
@@ -110,23 +111,23 @@ fn run_watched(command: Command, primaries: &[&Server], code: i32) -> String {
     let (ended, text) = running.join().expect("no panic");
     println!("{text}");
     assert_eq!(ended, Some(code));
-    watches.into_iter().for_each(|watch| watch.end(prefix_in(&text)));
+    watches.into_iter().for_each(|watch| watch.end(&text));
     text
 }
 
-fn prefix_in(text: &str) -> &str {
-    let prefix = text.lines().find_map(|line| line.split_once("under the prefix "));
-    prefix.expect("the prefix").1
+fn word_after<'a>(text: &'a str, words: &str) -> &'a str {
+    text.split_once(words).and_then(|(_, rest)| rest.split_whitespace().next()).expect(words)
 }
 
 /// Checks a server with TLS as the manual's user, who has only the keys of the prefix `shop:`.
-fn check_with_tls(filter: &str, further_rules: &str) -> String {
+fn check_with_tls(filter: &str, further_rules: &str, max_clients: &str) -> String {
     let certificates = Certificates::create().expect("certificates");
     let user = format!(
         "app on >secret ~shop:tairlock:* ~{{*}}:tairlock:* resetchannels &__redis__:invalidate \
          &*tairlock:client:* +@all -@dangerous +info +role {further_rules}"
     );
-    let server = Server::redis7().tls(&certificates).user(&user).start().expect("a server");
+    let server = Server::redis7().tls(&certificates).config(["maxclients", max_clients]);
+    let server = server.user(&user).start().expect("a server");
     let [(_, authority), ..] = certificates.settings();
     let ca = ("TAIRLOCK_CA", authority.to_str().expect("UTF-8"));
     let url = server.tls_url().replace("//", "//app:secret@");
@@ -145,7 +146,8 @@ fn check_with_tls(filter: &str, further_rules: &str) -> String {
 
 #[test]
 fn check_passes_with_tls_and_a_user_without_scan() {
-    let text = check_with_tls("once", "-scan");
+    let text = check_with_tls("once", "-scan", "40");
+    assert!(text.contains("at most 25 connections"));
     assert!(text.contains(" 0 failed, 2 skipped\nskipped (needs SCAN"));
     assert!(text.contains("redis_version:7.0") && text.contains("Acquire: SET NX GET"));
 }
@@ -164,7 +166,7 @@ mod slow {
 
     #[test]
     fn check_passes_with_tls_and_a_restricted_user() {
-        assert!(check_with_tls("", "").contains(" 0 skipped"));
+        assert!(check_with_tls("", "", "256").contains(" 0 skipped"));
     }
 
     fn check_tair(architecture: Architecture, variables: &[(&str, &str)], skipped: &str) {
@@ -222,13 +224,24 @@ mod slow {
     }
 
     #[test]
+    fn check_refuses_a_server_with_few_free_connections() {
+        let server = Server::redis7().config(["maxclients", "20"]).start().expect("a server");
+        let (code, text) = run(command(&[&server.url()], &[]));
+        assert!(code == Some(2) && text.contains("maxclients"), "{text}");
+    }
+
+    #[test]
     fn interrupted_check_names_its_prefix() {
         let server = Server::redis7().start().expect("a server");
         let mut program = Program::start(PROGRAM, &[&server.url()]).expect("the program");
         let first = program.line();
         program.interrupt();
         let mut rest = iter::from_fn(|| program.next_line());
-        assert!(rest.any(|it| it.starts_with("interrupted") && it.ends_with(prefix_in(&first))));
+        assert!(
+            rest.any(
+                |it| it.starts_with("interrupted") && it.ends_with(word_after(&first, "prefix "))
+            )
+        );
         assert_eq!(program.exit_code(), Some(130));
     }
 }
