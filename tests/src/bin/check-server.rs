@@ -64,8 +64,9 @@ fn check(address: &str, filter: &str) -> Result<ExitCode> {
     let began = Instant::now();
     let drivers: [Arc<dyn Driver>; 2] =
         [Arc::new(TokioDriver::default()), Arc::new(BlockingDriver)];
+    eprintln!("Connecting…");
     let server = Arc::new(OwnServer::connect(address, &*drivers[0])?);
-    let remains = format!("keys may remain that contain {}", server.prefix);
+    let remains = format!("delete the keys that remain, all of which contain {}", server.prefix);
     on_interrupt(remains.clone())?;
     println!("The check writes under the prefix {}", server.prefix);
     let survey = Survey::of(&server, &*drivers[0]);
@@ -104,15 +105,24 @@ fn check(address: &str, filter: &str) -> Result<ExitCode> {
     if conclusion.has_failed() {
         println!("A stall can fail a case too. To run one again, pass its name as the FILTER.");
     }
+    if conclusion.num_passed + conclusion.num_failed == 0 {
+        return Err("all selected cases were skipped, so nothing was checked".into());
+    }
     Ok(ExitCode::from(u8::from(conclusion.has_failed() || !is_clean)))
 }
 
-/// Lets Ctrl-C print `message`, and end the process.
+/// Lets Ctrl-C or SIGTERM print `message`, and end the process.
 fn on_interrupt(message: String) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let mut interrupts = runtime.block_on(async { signal(SignalKind::interrupt()) })?;
+    let mut terminations = runtime.block_on(async { signal(SignalKind::terminate()) })?;
     thread::spawn(move || {
-        runtime.block_on(interrupts.recv());
+        runtime.block_on(async {
+            tokio::select! {
+                _ = interrupts.recv() => {}
+                _ = terminations.recv() => {}
+            }
+        });
         println!("\ninterrupted: {message}");
         process::exit(130);
     });

@@ -81,7 +81,9 @@ impl OwnServer {
             ..Config::at(Endpoint::Parsed(deployment.clone()))
         };
         // The product's error for a wrong address or login names the remedy, and no password.
-        driver.connect(&config)?;
+        // One of its remedies is a longer `TAIRLOCK_TIMEOUT`, which must therefore apply here.
+        let connect = environment.timeout.or(config.connect);
+        driver.connect(&Config { connect, ..config.clone() })?;
         let mut nodes = Nodes::new(&deployment)?;
         // The first one opens the connection.
         nodes.send(prefix.as_bytes(), &ping())?;

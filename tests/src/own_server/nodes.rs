@@ -86,10 +86,18 @@ impl Nodes {
     fn send_to(&mut self, node: &Client, batch: &Batch) -> Result<Vec<Value>> {
         // A connection that fails is not put back.
         let name = address(node.get_connection_info());
-        let mut connection = self.open.remove(&name).map_or_else(|| connect(node), Ok)?;
-        let values = pipeline(batch).query(&mut connection)?;
-        self.open.insert(name, connection);
-        Ok(values)
+        let open = self.open.remove(&name);
+        let was_open = open.is_some();
+        let mut connection = open.map_or_else(|| connect(node), Ok)?;
+        match pipeline(batch).query(&mut connection) {
+            // The server may have closed it while it was idle.
+            Err(error) if was_open && error.is_connection_dropped() => self.send_to(node, batch),
+            values => {
+                let values = values?;
+                self.open.insert(name, connection);
+                Ok(values)
+            }
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! [`Survey`]: what a user's server is, and what it lacks.
 
 use redis::InfoDict;
-use tairlock::{Key, doctor::Severity};
+use tairlock::{CommandSet, Key, doctor::Severity};
 use tairlock_core::{
     dialect::{
         Batch, Command, DetectionOptions, Detector, OpKind, Reply, SCAN_START, check_subscribed,
@@ -74,7 +74,9 @@ impl Survey {
             return Err(format!("{}; {}", it.reason, it.remedy).into());
         }
         let no_queue = report.about("waiting").filter(|it| it.reason.contains("in no queue"));
-        let missing = report.about("features").chain(no_queue).next();
+        // A wrong reply is not a missing feature, so its cases must run, and fail.
+        let mut findings = report.about("features").chain(no_queue);
+        let missing = findings.find(|it| !it.reason.contains("the server's response is wrong"));
         let mut nodes = lock_ignoring_poison(&server.nodes);
         let key = server.stored(KEY);
         let outlasts = Command::new("EVAL").arg(OUTLASTS).arg(1).arg(&key[..]);
@@ -151,7 +153,12 @@ fn commands(nodes: &mut Nodes, server: &OwnServer) -> Result<String> {
         if let Some(found) = detection.on_replies(&replies)? {
             let kinds =
                 [OpKind::Acquire, OpKind::Renew, OpKind::Release, OpKind::Enter, OpKind::Value];
-            return Ok(kinds.map(|it| format!("{it:?}: {}", found.encoding(it).name())).join(", "));
+            let chosen =
+                kinds.map(|it| format!("{it:?}: {}", found.encoding(it).name())).join(", ");
+            return Ok(match command_set {
+                CommandSet::Detect => chosen,
+                _ => format!("{chosen} (as stated; scripts replace those that the server lacks)"),
+            });
         }
     }
 }

@@ -224,6 +224,18 @@ mod slow {
     }
 
     #[test]
+    fn check_outlasts_closed_idle_connections_and_fails_if_all_is_skipped() {
+        let server =
+            Server::redis7().config(["timeout", "1"]).user("app on nopass ~* &* +@all -time");
+        let server = server.start().expect("a server");
+        let (code, text) = run(command(&[&server.url(), "blocking / detached lease ends"], &[]));
+        assert_eq!(code, Some(0), "{text}");
+        let url = server.url().replace("//", "//app:any@");
+        let (code, text) = run(command(&[&url, "fences increase"], &[]));
+        assert!(code == Some(2) && text.contains("nothing was checked"), "{text}");
+    }
+
+    #[test]
     fn check_refuses_a_server_with_few_free_connections() {
         let server = Server::redis7().config(["maxclients", "20"]).start().expect("a server");
         let (code, text) = run(command(&[&server.url()], &[]));
