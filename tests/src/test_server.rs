@@ -86,7 +86,7 @@ pub enum Endpoint {
     /// On a quorum of these.
     Quorum(Vec<String>),
     /// As a service's settings name it, with its password and its certificates.
-    Parsed(Deployment),
+    Parsed(Box<Deployment>),
 }
 
 impl From<String> for Endpoint {
@@ -201,7 +201,7 @@ impl TestServer {
         match self {
             Self::Memory(store) => Endpoint::Store(Arc::clone(store)),
             Self::Real(real) => real.endpoint(),
-            Self::Own(own) => Endpoint::Parsed(own.deployment.clone()),
+            Self::Own(own) => Endpoint::Parsed(own.deployment.clone().into()),
         }
     }
 

@@ -30,7 +30,7 @@ Runs tairlock's conformance suite on the server at ADDRESS, which has the form o
 That variable is ignored. Those for the deployment, the passwords, the certificates, the prefix,
 the command set and `confirm` apply as in a service. FILTER selects the cases that contain it.";
 
-/// The cases that run at once. One alone would take more than ten minutes at a distance.
+/// The cases that run at once. One alone could take ten minutes at a distance.
 const THREADS: usize = 2;
 
 /// The connections to each server that one case needs at most. `tests/deployments` checks that.

@@ -170,8 +170,9 @@ fn late_write_is_refused(context: Context<'_>, part: Part) {
             copies[0] = Some(b"late".into());
             Ok(())
         });
+        let lost = context.stored(&lock.key);
         assert!(
-            matches!(&late, Err(Error::Lost { key, .. }) if key.as_bytes() == context.stored(&lock.key)),
+            matches!(&late, Err(Error::Lost { key, .. }) if key.as_bytes() == lost),
             "{late:?}"
         );
         assert_eq!(read(&*client, value), [name]);

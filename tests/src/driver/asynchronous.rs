@@ -66,7 +66,7 @@ pub(super) fn client<E: Executor>(
         Endpoint::Cluster(urls) => builder.cluster(urls),
         Endpoint::Sentinel(primary, sentinels) => builder.sentinel(primary, sentinels),
         Endpoint::Quorum(urls) => builder.quorum(urls),
-        Endpoint::Parsed(deployment) => super::deployed!(builder, deployment),
+        Endpoint::Parsed(deployment) => super::deployed!(builder, *deployment),
     };
     let client =
         if config.is_lazy { builder.build_lazy()? } else { executor.block_on(builder.build())? };

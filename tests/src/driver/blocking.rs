@@ -64,7 +64,7 @@ impl Driver for BlockingDriver {
             Endpoint::Cluster(urls) => builder.cluster(urls),
             Endpoint::Sentinel(primary, sentinels) => builder.sentinel(primary, sentinels),
             Endpoint::Quorum(urls) => builder.quorum(urls),
-            Endpoint::Parsed(deployment) => super::deployed!(builder, deployment),
+            Endpoint::Parsed(deployment) => super::deployed!(builder, *deployment),
         };
         let client = if config.is_lazy { builder.build_lazy()? } else { builder.build()? };
 Ok(Box::new(BlockingClient(client)))

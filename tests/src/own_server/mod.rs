@@ -78,7 +78,7 @@ impl OwnServer {
             confirms_writes: environment.confirm_writes.unwrap_or_default(),
             connect: Some(LONG_TIMEOUT),
             response: Some(LONG_TIMEOUT),
-            ..Config::at(Endpoint::Parsed(deployment.clone()))
+            ..Config::at(Endpoint::Parsed(deployment.clone().into()))
         };
         // The product's error for a wrong address or login names the remedy, and no password.
         // One of its remedies is a longer `TAIRLOCK_TIMEOUT`, which must therefore apply here.
