@@ -68,7 +68,7 @@ fn check(address: &str, filter: &str) -> Result<ExitCode> {
     let server = Arc::new(OwnServer::connect(address, &*drivers[0])?);
     let remains = format!("delete the keys that remain, all of which contain {}", server.prefix);
     on_interrupt(remains.clone())?;
-    println!("The check writes under the prefix {}", server.prefix);
+    println!("Each key of the check contains the prefix {}", server.prefix);
     let survey = Survey::of(&server, &*drivers[0]);
     let deleted = server.delete_keys("");
     let survey = survey?;

@@ -103,7 +103,9 @@ impl OwnServer {
             _ => "one endpoint",
         };
         let Config { command_set, confirm, confirms_writes, .. } = &self.config;
-        format!("{kind}, {command_set:?}, confirm: {confirm:?}, of writes: {confirms_writes}")
+        format!(
+            "{kind}, command_set: {command_set:?}, confirm: {confirm:?}, confirm_writes: {confirms_writes}"
+        )
     }
 
     /// Returns `config` with the service's settings, and behind the prefix of this run.
