@@ -5,7 +5,7 @@ use std::{
         atomic::{AtomicU32, Ordering},
         mpsc,
     },
-    thread,
+    thread::{self, ScopedJoinHandle},
     time::Duration,
 };
 
@@ -65,7 +65,7 @@ pub(super) fn waiting_writer_is_not_passed_by_readers(context: Context<'_>) {
         });
         await_waiters(&*clients[0], &read, 1);
         assert_busy(&*clients[0], &context.options("k").part(Part::Read));
-        for client in &clients {
+        let threads = clients.each_ref().map(|client| {
             let (together, readers, is_written, read) =
                 (together.clone(), &readers, &is_written, &read);
             scope.spawn(move || {
@@ -76,9 +76,13 @@ pub(super) fn waiting_writer_is_not_passed_by_readers(context: Context<'_>) {
                 // The other one must arrive while this one holds the lock.
                 wait_until("a second reader", || readers.load(Ordering::SeqCst) == 2);
                 drop(guard);
-            });
-        }
-        await_waiters(&*clients[0], &read, 3);
+            })
+        });
+        // A reader that has passed the writer never waits. Its panic then fails the case at once.
+        wait_until("all callers stand in the queue", || {
+            threads.iter().any(ScopedJoinHandle::is_finished)
+                || clients[0].holders(&read).expect("holders").waiting() >= 3
+        });
         assert_eq!(first.release().expect("release"), ReleaseOutcome::Released);
         assert_eq!(writer.join().expect("the writer"), ReleaseOutcome::Released);
         for _ in 0..2 {
