@@ -42,7 +42,8 @@ async fn second_reconciler_leaves_the_retry_alone() {
 async fn run_in_progress_is_refused() {
     for form in 0..4 {
         let store = TestStore::new();
-        let (client, operator) = (store.client(), store.machine("operator").once::<u32>("k"));
+        let client = store.client();
+        let operator = store.machine("operator").once::<u32>("k");
         store.inject(Fault::slow(ms(500)).on("bank").during(Operation::Read));
         tokio::spawn(async move {
             let body = async |attempt: tairlock::OnceAttempt| {
@@ -87,7 +88,8 @@ async fn rerun_that_ends_during_the_wait_is_refused() {
 async fn reconciler_that_a_late_end_overtakes_is_refused() {
     for resolves in [false, true] {
         let store = TestStore::new();
-        let (client, operator) = (store.client(), store.machine("operator").once::<u32>("k"));
+        let client = store.client();
+        let operator = store.machine("operator").once::<u32>("k");
         store.inject(Fault::slow(ms(200)).on("bank").during(Operation::Read));
         let running = tokio::spawn(async move {
             let body = async |_| client.versioned::<u32>("bank").read().await.and(Outcome::Ok(7));

@@ -117,7 +117,8 @@ async fn runs_with_one_seed_are_equal() {
 #[tokio::test(start_paused = true)]
 #[expect(clippy::disallowed_methods, reason = "the clock is paused, and a sleep takes no time")]
 async fn paused_tokio_time_drives_the_leases() {
-    let (store, began) = (TestStore::with_tokio_time(), time::Instant::now());
+    let store = TestStore::with_tokio_time();
+    let began = time::Instant::now();
     let guard = store.client().lock("k").acquire().await.unwrap();
     let unrenewed = store.client().lock("l").ttl(secs(10)).renew(false).acquire().await.unwrap();
     time::sleep(secs(9)).await;
