@@ -168,7 +168,8 @@ fn survive(driver: &dyn Driver, nth: u32, mut random: Random) -> Stats {
         }
         // The workers end also if this panics.
         let _end = SetOnDrop(&checker.dead);
-        let (began, trouble) = (Instant::now(), random.ms(1_000, 2_500));
+        let began = Instant::now();
+        let trouble = random.ms(1_000, 2_500);
         while began.elapsed() < trouble {
             if random.chance(250) {
                 deployment.link(0).cut();

@@ -42,7 +42,8 @@ impl IdempotencyLayer {
     /// Sets the scope of a request's key: an account or a tenant. Keys of different scopes are independent.
     ///
     /// **A service with several customers sets this**, from what it has authenticated. The scope must be the same when
-    /// a client repeats its request, so a token that is refreshed is not a valid scope. `Authorization` is then not compared.
+    /// a client repeats its request, so a token that is refreshed is not a valid scope.
+    /// `Authorization` is then not compared.
     ///
     /// A request with a key and no scope (`None`) is rejected with 403 `idempotency-scope-missing`. So put the layer
     /// that authenticates outside of this one.

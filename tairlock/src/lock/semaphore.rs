@@ -74,7 +74,8 @@ impl Semaphore {
 
     /// Acquires a permit if one is free now. `Ok(None)` means that others hold or wait for all of them.
     ///
-    /// **Check the `Option`.** Unlike in tokio, a full semaphore is not an error, so `?` alone lets every caller go on. To get an
+    /// **Check the `Option`.** Unlike in tokio, a full semaphore is not an error, so `?` alone lets
+    /// every caller go on. To get an
     /// error instead, acquire without a wait:
     ///
     /// ```

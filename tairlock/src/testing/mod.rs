@@ -1,4 +1,5 @@
-//! The test kit: an in-memory store with a clock that the test moves, faults on demand, and a default client for each test.
+//! The test kit: an in-memory store with a clock that the test moves, faults on demand, and a
+//! default client for each test.
 //!
 //! Enable the feature `test-util` in the dev-dependencies. A build without it has nothing of this module.
 //!

@@ -110,7 +110,8 @@ impl<S: ValueSet<Client>> Values<S> {
     /// # Errors
     /// As [`Versioned::update`]. After [`Error::MaybeCommitted`] all values were written, or none. After any other error, none.
     /// - [`Error::Lost`]: the lease of the [guard](Self::guarded_by) has ended.
-    /// - [`Error::Config`]: no values or more than 64, a key twice, values of different clients, or a lease that cannot be a guard.
+    /// - [`Error::Config`]: no values or more than 64, a key twice, values of different clients, or
+    ///   a lease that cannot be a guard.
     /// - [`Error::Backend`] of the kind [`Config`](crate::BackendErrorKind::Config): keys in different slots of a cluster.
     ///
     /// # Cancel safety
