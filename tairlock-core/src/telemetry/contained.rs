@@ -5,8 +5,11 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use crate::process::signal_mask;
+
 /// Runs `record`, and returns `None` if it panics.
 pub fn contained<T>(record: impl FnOnce() -> T) -> Option<T> {
+    signal_mask::restore();
     catch_unwind(AssertUnwindSafe(record)).ok()
 }
 

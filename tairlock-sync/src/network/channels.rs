@@ -3,7 +3,6 @@
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, Weak},
-    thread,
     time::Duration,
 };
 
@@ -15,8 +14,9 @@ use tairlock_core::{
         backend::{Backend, ConnectionRole},
         redis::{
             cluster::{Channels, Cluster},
-            connect_error, on_push, pipeline, reply, resp3, without_sigchld,
+            connect_error, on_push, pipeline, reply, resp3,
         },
+        start_thread, without_sigchld,
     },
     op::PubSubChannel,
     proto::{
@@ -60,8 +60,7 @@ impl ClusterChannels {
                 listener.on_ended(&of, ended.err());
             }
         };
-        let thread = thread::Builder::new().name("tairlock-listener".into());
-        if thread.spawn(run).is_err() {
+        if start_thread("tairlock-listener", run).is_err() {
             self.on_ended(&node, None);
         }
     }

@@ -14,6 +14,7 @@ use crate::{
         attempt::{AttemptOutcome, SharedAttempt},
         finished, timeout,
     },
+    process::start_thread,
     telemetry::log_callback_failed,
 };
 
@@ -72,15 +73,13 @@ impl<T: Clone + Send + Sync + 'static> Callback<T> {
         }
     }
 
-    /// Starts a call, unless one is under way.
-    #[expect(clippy::disallowed_methods, reason = "the program's function may block")]
+    /// Starts a call, unless one is under way. It gets a thread, because the function may block.
     pub(super) fn start(self: &Arc<Self>, address: &str) -> AttemptOutcome<T> {
         let (outcome, lead) = self.attempt.join();
         if let Some(lead) = lead {
             let (callback, address) = (Arc::clone(self), address.to_owned());
-            let thread = std::thread::Builder::new().name("tairlock-login".into());
             // Without a thread, the lead is dropped, which ends the attempt with an error.
-            drop(thread.spawn(move || lead.finish(callback.call(&address))));
+            drop(start_thread("tairlock-login", move || lead.finish(callback.call(&address))));
         }
         outcome
     }

@@ -17,6 +17,7 @@ use crate::{
     BackendError, BackendErrorKind,
     dialect::{self, Reply, detect::with_admission_hint},
     driver::{attempt::SharedAttempt, io::finished},
+    process::start_thread,
     time::Timestamp,
 };
 
@@ -90,10 +91,9 @@ pub(super) fn dial_error(error: &RedisError, client: &Client) -> BackendError {
 }
 
 /// Returns the server's own reason to refuse a connection if it gives one, otherwise `error`.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "an async connection of redis-rs drops a reply that comes before its command"
-)]
+///
+/// It asks on a thread, because an async connection of redis-rs drops a reply that comes before its
+/// command.
 pub(super) async fn explain(
     endpoint: &Endpoint,
     located: &Located,
@@ -102,7 +102,7 @@ pub(super) async fn explain(
     let Ok((client, _)) = located.direct() else { return error };
     let (outcome, lead) = Arc::<SharedAttempt<_>>::default().join();
     let timeout = endpoint.timeouts().connect / 2;
-    let ask = move || lead.map(|lead| lead.finish(Ok(refusal(&client, timeout))));
-    drop(std::thread::Builder::new().name("tairlock-connect".into()).spawn(ask));
+    let ask = move || _ = lead.map(|lead| lead.finish(Ok(refusal(&client, timeout))));
+    drop(start_thread("tairlock-connect", ask));
     finished(&outcome).await.ok().flatten().unwrap_or(error)
 }

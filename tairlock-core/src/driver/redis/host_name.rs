@@ -1,7 +1,6 @@
 //! [`HostName`]: the look-up of a server's name, and the one address that all connections to it use.
 
 #![expect(
-    clippy::disallowed_methods,
     clippy::disallowed_types,
     reason = "a look-up blocks, and it must outlast the attempt to connect that began it"
 )]
@@ -14,7 +13,6 @@ use std::{
         atomic::{AtomicBool, Ordering},
         mpsc,
     },
-    thread,
     time::Duration,
 };
 
@@ -28,6 +26,7 @@ use crate::{
         io::{Io, finished, timeout},
         lock,
     },
+    process::start_thread,
     proto::{Address, HostAddresses},
     time::Timestamp,
 };
@@ -120,7 +119,7 @@ impl HostName {
         let (outcome, lead) = self.choice.join();
         if let Some(lead) = lead {
             let name = Arc::clone(self);
-            spawn(move || lead.finish(name.choose(limit, now))).ok()?;
+            start_thread("tairlock-connect", move || lead.finish(name.choose(limit, now))).ok()?;
         }
         Some(outcome)
     }
@@ -201,7 +200,7 @@ fn first_to_accept(addresses: Vec<SocketAddr>, limit: Duration) -> io::Result<So
     for address in addresses {
         let sender = sender.clone();
         let limit = limit.max(HEAD_START);
-        spawn(move || {
+        start_thread("tairlock-connect", move || {
             _ = sender.send(TcpStream::connect_timeout(&address, limit).map(|_| address))
         })?;
         match outcomes.recv_timeout(HEAD_START) {
@@ -218,10 +217,6 @@ fn first_to_accept(addresses: Vec<SocketAddr>, limit: Duration) -> io::Result<So
         }
     }
     last
-}
-
-fn spawn(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
-    thread::Builder::new().name("tairlock-connect".into()).spawn(work).map(drop)
 }
 
 #[cfg(test)]

@@ -12,16 +12,14 @@ use std::{
 use event_listener::Event;
 use redis::{Client, Connection, ConnectionLike, PubSub, RedisResult, Value};
 
-use super::{
-    convert::{
-        address, connect_error, handshake_error, on_invalidated, on_message, pipeline, reply,
-        resp2, server_error, without_database,
-    },
-    signal_mask::without_sigchld,
+use super::convert::{
+    address, connect_error, handshake_error, on_invalidated, on_message, pipeline, reply, resp2,
+    server_error, without_database,
 };
 use crate::{
     BackendError, BackendErrorKind, dialect,
     op::PubSubChannel,
+    process::{signal_mask::without_sigchld, start_thread},
     proto::{Generation, Invalidation, OnInvalidation, heartbeat_interval},
     sync::lock_ignoring_poison,
     time,
@@ -51,10 +49,6 @@ impl InvalidationSubscriber {
     /// # Errors
     /// [`BackendErrorKind::Config`] if the operating system cannot start a thread, or if the settings of `client` are
     /// invalid.
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "redis-rs reads a blocking connection on a thread"
-    )]
     pub fn open(
         client: &Client,
         timeout: Duration,
@@ -75,8 +69,7 @@ impl InvalidationSubscriber {
             }
             Err(error) => of_thread.set_opened(Err(handshake_error(&error, &client))),
         };
-        let thread = std::thread::Builder::new().name("tairlock-listener".into()).spawn(run);
-        thread.map_err(|_| {
+        start_thread("tairlock-listener", run).map_err(|_| {
             BackendError::new(
                 BackendErrorKind::Config,
                 "the operating system gives no thread for the listener",
