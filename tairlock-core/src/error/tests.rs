@@ -49,16 +49,41 @@ fn error_is_classified_by_what_the_caller_can_do() {
 fn error_text_names_the_values_and_the_remedy() {
     let conflict = |expected, found| Error::Conflict { key: key(), expected, found };
     let exhausted = |key| Error::Exhausted { key, attempts: 3, elapsed: Duration::ZERO };
+    let error = || BackendError::ambiguous(Timeout, "late");
+    let other_kind =
+        Error::OtherKind { key: key(), wanted: LockKind::Exclusive, found: LockKind::ReadWrite };
+    let undecodable = Error::Decode { key: key(), codec: "JSON", reason: "cut".to_owned() };
+    let unexamined = Error::Backend { key: None, operation: Operation::Diagnose, error: error() };
     for (error, part) in [
         (timed_out(false), "within 3s; pass a longer `wait`"),
         (timed_out(true), "data, which `force_release` would delete"),
         (lost(LossReason::MaxHold), "; finish sooner, or raise `max_hold`"),
+        (lost(LossReason::Closed), "shutting down; call `shutdown` with a grace period"),
+        (lost(LossReason::Unreachable), "in time; set a `ttl` that outlasts an outage"),
+        (lost(LossReason::LoginRejected), "; provide the current password by `credentials`"),
+        (conflict(Some(7), None), "value `k` is gone instead of having version 7;"),
+        (conflict(None, None), "value `k` changed meanwhile;"),
         (conflict(Some(7), Some(9)), "value `k` has version 9 instead of 7;"),
         (conflict(None, Some(9)), "value `k` exists already, with version 9;"),
         (exhausted(Some(key())), "value `k` was not updated in 3 attempts"),
         (exhausted(None), "a value was not updated"),
+        (other_kind, "in use as a read/write lock, not as a plain lock; use one kind"),
+        (Error::WouldDeadlock { key: key() }, "pass `reentrant = true`"),
+        (Error::NoQuorum { key: key(), error: error() }, "has no quorum: late; check"),
+        (Error::MaybeCommitted { key: key(), error: error() }, "not acknowledged (late)"),
+        (Error::OutcomeUnknown { key: key() }, "the outcome of `k` is unknown"),
+        (Error::FingerprintMismatch { key: key() }, "with the first arguments, or use a new key"),
+        (Error::StaleFence { key: key(), fence: 1, newest: 2 }, "fence 1: it was written with 2"),
+        (Error::NotFound { key: key() }, "does not exist; create it"),
+        (undecodable, "cannot be read as JSON: cut;"),
+        (unexamined, "cannot examine: late"),
+        (ConfigError::setting("no address").into(), "no address"),
     ] {
-        assert!(error.to_string().contains(part), "{error}");
+        let text = error.to_string();
+        assert!(text.contains(part), "{text}");
+        assert_eq!(error.key().cloned(), text.contains("`k`").then(key), "{text}");
+        // A report of the chain would otherwise print a cause twice.
+        assert_eq!(std::error::Error::source(&error).is_some(), error.is_conflict(), "{text}");
     }
 }
 
@@ -105,6 +130,7 @@ fn root_cause_of_a_conflict_is_a_conflict() {
     let root = std::iter::successors(Some(first), |error| error.source()).last().unwrap();
     let root = root.downcast_ref::<Error>().unwrap();
     assert!(root.is_conflict() && root.key().is_none(), "{root}");
+    assert_eq!(root.to_string(), "the value was changed meanwhile");
 }
 
 #[test]

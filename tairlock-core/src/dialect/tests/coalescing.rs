@@ -138,7 +138,8 @@ fn call_that_fails_where_its_member_succeeds_is_not_made_again() {
 #[test]
 fn unknown_outcome_is_that_of_every_member() {
     let timeout = BackendError::ambiguous(BackendErrorKind::Timeout, "no reply from the shard");
-    for replies in [vec![Reply::Error(timeout)], vec![digits("1")], vec![Reply::Int(1)], vec![]] {
+    let replies = [Reply::Error(timeout), digits("1"), digits("xx"), Reply::Int(1)];
+    for replies in replies.map(|it| vec![it]).into_iter().chain([vec![]]) {
         let capabilities = plain_server();
         let mut pipeline = Pipeline::send(&[release("a"), release("b")], &capabilities);
         for outcome in pipeline.reply(replies) {

@@ -56,7 +56,7 @@ fn role_of_a_replica_is_ignored_where_a_proxy_splits_reads_from_writes() {
 }
 
 #[test]
-fn evicted_keys_are_critical_where_the_policy_is_not_disclosed() {
+fn evicted_keys_are_critical_where_the_policy_or_the_limit_is_not_disclosed() {
     let eviction = |info| {
         let report =
             Examination::of_server("a:6379", diagnosis(&[("INFO", bytes(info))]), None).report;
@@ -66,6 +66,10 @@ fn evicted_keys_are_critical_where_the_policy_is_not_disclosed() {
     assert_eq!(eviction("evicted_keys:0\r\n"), None);
     let corrected = "evicted_keys:3\r\nmaxmemory_policy:noeviction\r\n";
     assert_eq!(eviction(corrected), None);
+    let no_limit = bytes("evicted_keys:3\r\nmaxmemory:0\r\nmaxmemory_policy:allkeys-lru\r\n");
+    let report = Examination::of_server("a:6379", diagnosis(&[("INFO", no_limit)]), None).report;
+    let reason = "the policy allkeys-lru evicts any key, locks too, and has evicted 3 keys";
+    assert_eq!((report.worst(), &*report.findings[0].reason), (Some(Severity::Critical), reason));
 }
 
 /// The lines are those of Valkey 9.1.
@@ -123,11 +127,18 @@ fn server_without_ids_of_clients_cannot_track() {
 fn listing_reads_256_bytes_of_a_value_and_reports_a_refusal() {
     assert_eq!(words(&key_state(b"k")[0]), "GETRANGE k 0 255");
     fails(parse_scan(Some(error("NOPERM no scan"))), BackendErrorKind::Permission, "no scan");
+    let loading = BackendError::from_server("LOADING", "wait");
+    assert_eq!(listing::explain_scan(loading).to_string(), "LOADING wait");
 }
 
 #[test]
-fn time_of_envoy_is_ignored() {
-    assert_eq!(facts(&[("TIME", word("7", &[bytes("7000900")]))]).clock, None);
+fn time_of_envoy_and_malformed_replies_are_no_facts() {
+    for micros in [bytes("7000900"), Reply::Nil] {
+        assert_eq!(facts(&[("TIME", word("7", &[micros]))]).clock, None);
+    }
+    let too_few = [word("7", &[bytes("900")])];
+    let found = parse_diagnostics(&too_few, &Capabilities::default(), 0, Duration::ZERO);
+    assert_eq!(found.facts, Facts::default());
 }
 
 #[test]
@@ -194,4 +205,6 @@ fn replica_that_loads_a_copy_may_have_an_append_only_file() {
 fn replica_without_scripts_lacks_a_setting_and_no_module() {
     let refusal = visit("EVALSHA", &error("ERR unknown command 'EVALSHA'")).unwrap_err();
     assert_eq!(refusal.kind(), BackendErrorKind::Config);
+    let no_module = visit("EXGET", &error("ERR unknown command 'EXGET'"));
+    fails(no_module, BackendErrorKind::Unsupported, "EXGET");
 }

@@ -89,6 +89,32 @@ fn permit_that_ends_now_has_no_holder() {
 }
 
 #[test]
+fn forced_release_of_an_unknown_kind_is_not_reported_as_refused() {
+    let deleted = word("fair 1 1 1", &[Reply::Int(0), bytes("7"), bytes("0"), word("state", &[])]);
+    let round = |reply| [("EVALSHA", reply), ("EXISTS", Reply::Int(0))];
+    let script = [round(error("WRONGTYPE no")), round(deleted)].concat();
+    let result = run(CommandSet::Valkey, &Op::ForceRelease(key()), &script);
+    fails(result, UnexpectedReply, "may have been deleted; inspect the lock");
+}
+
+#[test]
+fn kind_of_a_lock_is_read_without_scripts() {
+    let acquire = Op::Acquire { key: key(), token: token(), ttl: Ttl::DEFAULT };
+    let state = ("HGET k state", bytes("rw 1 1 1"));
+    let script = [("SET", error("WRONGTYPE no")), ("EVALSHA", error("NOPERM no")), state];
+    let found = Response::OtherKind(crate::LockKind::ReadWrite);
+    assert_eq!(run(CommandSet::Valkey, &acquire, &script), Ok(found));
+}
+
+#[test]
+fn confirmed_acquire_is_never_sent_without_its_wait() {
+    let acquire = Op::Acquire { key: key(), token: token(), ttl: Ttl::DEFAULT };
+    let confirmed = acquire.confirmed(Some(Confirm::replicas(1)), Duration::from_secs(1));
+    let result = run(CommandSet::Valkey, &confirmed, &[]);
+    fails(result, BackendErrorKind::Unsupported, "nothing is confirmed");
+}
+
+#[test]
 fn own_file_counts_beside_replicas_and_a_replica_confirms_nothing() {
     let wait = Op::WaitReplicas { key: key(), confirm: Confirm::aof(1) };
     let acks = |local| once(&wait, Reply::Array(vec![Reply::Int(local), Reply::Int(1)]));

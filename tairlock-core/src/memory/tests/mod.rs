@@ -11,7 +11,7 @@ use std::{
 use super::*;
 use crate::{
     key::slot::queue_key,
-    op::{EnterMode, PubSubChannel, QueueEntry, WaiterId},
+    op::{Claim, EnterMode, PubSubChannel, QueueEntry, Renewal, WaiterId},
 };
 
 const TTL: u64 = 30_000;
@@ -102,9 +102,11 @@ fn unhealthy_store_refuses_only_its_writes() {
     use BackendErrorKind::{OutOfMemory, ReadOnly};
     let (a, b) = (token("a"), token("b"));
     let (held, queued) = ([enter(&a)], [enter(&a), enter(&b)]);
+    let claim = Op::Claim(key(), Claim { notice: ms(1), length: ms(1) });
     for (health, before, op, expected) in [
         (Health::OutOfMemory, &held[..], acquire(&b, TTL), Err(OutOfMemory)),
         (Health::OutOfMemory, &held, leave(&a), Ok(Response::Released)),
+        (Health::OutOfMemory, &[], claim, Err(OutOfMemory)),
         (Health::ReadOnly, &[], acquire(&a, TTL), Err(ReadOnly)),
         (Health::ReadOnly, &held, leave(&a), Err(ReadOnly)),
         (Health::ReadOnly, &queued, leave(&b), Err(ReadOnly)),
@@ -200,6 +202,15 @@ fn removed_listener_leaves_the_others_subscribed() {
     assert_eq!(store.tracked(), 1);
     store.put_foreign(shared.clone());
     assert_eq!(store.take_invalidations(), [(2, changed), (2, shared)]);
+}
+
+#[test]
+fn retention_notifies_a_reader_and_subscribes_nobody() {
+    let mut store = store_after(&[acquire(&token("a"), TTL)]);
+    let retain = Op::Retain(Renewal { key: key(), token: token("a"), ttl: ttl(100), lease: None });
+    store.apply_tracked(1, &Op::Inspect(key()), at(0)).unwrap();
+    assert_eq!(store.apply_tracked(2, &retain, at(0)), Ok(Response::Retained));
+    assert_eq!(store.take_invalidations(), [(1, key())]);
 }
 
 #[test]
