@@ -110,6 +110,6 @@ mod tests {
             assert!(OnceRecord::decode(bad).is_err(), "{}", bad.escape_ascii());
         }
         let done = OnceRecord::begun(1, OnceRun::default()).done(b"\n\xff".to_vec());
-        assert_eq!(OnceRecord::decode(b"done 01 later\n\n\xff").unwrap(), done);
+        assert_eq!(OnceRecord::decode(b"done 01 later field=1\n\n\xff").unwrap(), done);
     }
 }

@@ -36,7 +36,7 @@ fn initial_version_must_allow_a_change() {
 #[test]
 fn decode_error_has_the_codec_and_128_bytes() {
     let echo = Codec::<()>::new("echo", |()| Ok(Vec::new()), |b| Err(str::from_utf8(b)?.into()));
-    assert_eq!(echo.name(), "echo");
+    assert_eq!(Clone::clone(&echo).name(), "echo");
     let x = |count| "x".repeat(count);
     for (full, shown) in [(x(128), x(128)), (x(129), x(128) + "…"), (x(127) + "é", x(127) + "…")]
     {
