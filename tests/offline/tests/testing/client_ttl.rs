@@ -50,16 +50,6 @@ async fn every_kind_inherits_it() {
     assert_eq!(ttls.map(Result::unwrap), [130, 130, 130, 130, 40]);
 }
 
-#[test]
-fn blocking_locks_and_elections_inherit_it() {
-    let store = tairlock_sync::testing::TestStore::new();
-    let client = store.machine_with("a", |it| it.ttl(secs(130)));
-    let _held = (client.lock("k").acquire().unwrap(), client.election("e").campaign().unwrap());
-    for key in ["k", "e"] {
-        assert_eq!(client.inspect(key).unwrap().unwrap().remaining(), Some(secs(130)));
-    }
-}
-
 #[tokio::test]
 async fn options_of_a_lock_decide_in_any_order() {
     for (options, expected) in [

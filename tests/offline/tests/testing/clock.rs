@@ -55,7 +55,15 @@ async fn waiter_of_another_machine_gets_a_released_lock() {
     let store = TestStore::new();
     let guard = store.client().lock("k").acquire().await.unwrap();
     let lock = store.machine("b").lock("k").wait(secs(60));
-    let waiting = tokio::spawn(async move { lock.acquire().await });
+    let waiting = tokio::spawn(async move {
+        // The call begins after more turns than `advance` would give its task.
+        for _ in 0..50 {
+            tokio::task::yield_now().await;
+        }
+        lock.acquire().await
+    });
+    store.wait_for_waiter("k").await;
+    assert_eq!(store.history().last().unwrap().machine, "b");
     store.advance(secs(20)).await;
     assert!(!waiting.is_finished());
     drop(guard);

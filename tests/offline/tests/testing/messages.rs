@@ -2,11 +2,14 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use tairlock::testing::TestStore;
+use tairlock::{
+    BackendErrorKind,
+    testing::{Outcome, TestStore},
+};
 
 use crate::secs;
 
-fn message(assertion: impl FnOnce()) -> String {
+pub(crate) fn message(assertion: impl FnOnce()) -> String {
     let panic = catch_unwind(AssertUnwindSafe(assertion)).expect_err("the assertion fails");
     *panic.downcast::<String>().expect("a message")
 }
@@ -30,6 +33,14 @@ async fn message_names_the_holder_and_its_time() {
     assert_eq!(text, "expected a machine to hold `order:8`, but it is free");
     let text = message(|| drop(store.hold("order:7")));
     assert!(text.starts_with("expected `order:7` to be free for `hold`, but \"b\" has"), "{text}");
+}
+
+#[test]
+fn outcome_of_a_command_is_named() {
+    let failed = Outcome::Failed(BackendErrorKind::Timeout);
+    let outcomes = [Outcome::Missing, Outcome::HeldByOther, Outcome::Conflict, failed];
+    let names = ["missing", "held by another", "conflict", "failed: Timeout"];
+    assert_eq!(outcomes.map(|it| it.to_string()), names);
 }
 
 #[tokio::test]

@@ -91,6 +91,16 @@ mod asynchronous {
         assert_eq!((store.elapsed(), began.elapsed().as_secs()), (secs(600), 3));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn run_ends_with_its_future_while_a_holder_delays_the_clock() {
+        let store = TestStore::new();
+        let call = store.run(async {
+            let _guard = store.machine("b").lock("order:7").acquire().await;
+            tokio::time::timeout(Duration::from_millis(52), settle(7)).await
+        });
+        assert!(call.await.is_err() && store.elapsed() < secs(1));
+    }
+
     #[tokio::test]
     async fn update_runs_again_after_each_conflict() {
         let store = TestStore::new();

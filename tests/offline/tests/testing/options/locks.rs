@@ -8,7 +8,9 @@ use super::api::{
     Client, Error, Lease, LeaseState, LossReason, distributed_lock, testing::TestStore,
 };
 use crate::{
+    messages::message,
     options::{BY_ONE, confirmed_ttl, ttl},
+    recipes::log::take_log,
     secs,
 };
 
@@ -129,8 +131,40 @@ async fn every_way_to_hold_a_lock_obeys_its_options() {
 async fn election_obeys_its_options() {
     let store = TestStore::new();
     store.set_replicas(1);
-    let _term = call!(store.client().election("k").ttl(TTL).confirm(BY_ONE).campaign()).unwrap();
+    let election = store.client().election("k").ttl(TTL).confirm(BY_ONE).name("scheduler");
+    let guard = call!(election.campaign()).unwrap();
     assert_eq!(confirmed_ttl(store.server(), "k"), Some(TTL));
+    take_log();
+    store.lose("k", LossReason::KeyMissing);
+    assert_eq!(guard.term().state(), LeaseState::Lost(LossReason::KeyMissing));
+    assert!(take_log().contains("scheduler"));
+}
+
+#[test]
+fn builder_needs_exactly_one_server() {
+    for (builder, expected) in [
+        (Client::builder(), "no server was set; call `.url(…)` or `.in_memory()`"),
+        (Client::builder().in_memory().in_memory(), "more than one server was set; set one"),
+    ] {
+        let error = builder.build_lazy().unwrap_err().to_string();
+        assert!(error.ends_with(expected), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn closed_client_is_shutting_down() {
+    let client = TestStore::default().client();
+    assert!(!client.is_shutting_down());
+    assert!(call!(client.close()) && client.is_shutting_down());
+}
+
+#[test]
+fn only_a_lock_of_the_stores_machines_can_be_lost() {
+    let store = TestStore::new();
+    let lose = || message(|| store.lose("k", LossReason::Expired));
+    assert_eq!(lose(), "expected a machine to hold `k`, but it is free");
+    let _elsewhere = store.hold("k");
+    assert_eq!(lose(), "no machine of this store holds `k`");
 }
 
 #[tokio::test]
@@ -141,6 +175,7 @@ async fn locks_terms_and_values_inherit_the_options_of_their_client() {
     let client = store.machine_with("test", |builder| {
         builder.ttl(TTL).confirm(BY_ONE).confirm_writes(true).fence_retention(RETENTION)
     });
+    assert_eq!(client.ttl(), TTL);
 
     let guard = call!(client.lock("lock").fence(true).acquire()).unwrap();
     assert_eq!(confirmed_ttl(store.server(), "lock"), Some(TTL));
@@ -163,7 +198,7 @@ async fn attribute_adopts_another_number_of_permits_only_on_request() {
         }
     }
     let store = TestStore::new();
-    let _permit = call!(store.machine("other").semaphore("k", 2).acquire()).unwrap();
+    let _permit = call!(store.machine("other").semaphore("k", 2).try_acquire()).unwrap().unwrap();
     for adopts in [false, true] {
         assert_eq!(call!(limited(&store.client(), adopts)).is_ok(), adopts);
     }

@@ -29,6 +29,7 @@ mod asynchronous {
         };
     }
 
+    mod constants;
     mod locks;
     mod runs;
     mod several;
@@ -51,6 +52,7 @@ mod blocking {
         };
     }
 
+    mod constants;
     mod locks;
     mod runs;
     mod several;

@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
+use tairlock_core::once::OnceRecord;
+
 use super::api::{
-    Error, LeaseState, LossReason, OnceAttempt, OnceStatus, run_once, testing::TestStore,
+    __private::{Start, record_call, record_remaining},
+    Error, LeaseState, LossReason, OnceAttempt, OnceRun, OnceStatus, run_once,
+    testing::TestStore,
 };
 use crate::{
     options::{BY_ONE, confirmed_ttl},
@@ -125,4 +129,37 @@ async fn reconciliation_of_an_earlier_run_spares_the_next() {
     call!(once.run(break_off)).unwrap_err();
     assert!(!call!(once.resolve_run(&run, &())).unwrap());
     assert!(!call!(once.forget_run(&run)).unwrap());
+    #[expect(deprecated, reason = "it forgets whichever run is unknown")]
+    let forgotten = call!(once.forget_unknown());
+    assert!(forgotten.unwrap());
+    assert!(matches!(call!(once.status()), Ok(OnceStatus::Missing)));
+}
+
+#[tokio::test]
+async fn listed_run_has_its_age_and_is_resolved_once() {
+    let store = TestStore::new();
+    let once = store.client().once("k");
+    call!(once.run(break_off)).unwrap_err();
+    call!(store.advance(AGE));
+    let page = call!(store.client().unknown_runs::<()>("*").next_page()).unwrap().unwrap();
+    let [listed] = Vec::from_iter(&page)[..] else { panic!("{page:?}") };
+    assert_eq!(listed.age(), Some(AGE));
+    let copy = listed.clone();
+    assert!(copy.run() == listed.run() && *copy.run() != OnceRun::default());
+    assert!(call!(copy.resolve(&())).unwrap() && !call!(listed.resolve(&())).unwrap());
+    assert!(matches!(call!(once.status()), Ok(OnceStatus::Done { .. })));
+}
+
+/// The command line and the idempotency layer take these steps themselves.
+#[tokio::test]
+async fn run_in_single_steps_stores_its_result() {
+    const RECORD: &str = "k:tairlock:once";
+    let client = TestStore::new().client();
+    let once = client.once::<u64>("k").keep(KEEP);
+    let lock = client.lock("k");
+    let Ok(Start::Begun(run)) = call!(once.start(&lock)) else { panic!("the work is new") };
+    assert_eq!(call!(run.finish(Ok::<_, Error>(7))).unwrap(), 7);
+    assert_eq!(call!(record_remaining(&client, RECORD.as_bytes())).unwrap(), Some(KEEP));
+    let record = record_call(&lock, RECORD, OnceRecord::CODEC, KEEP).unwrap().read().await;
+    assert_eq!(record.unwrap().unwrap().result(), Some(&b"7"[..]));
 }

@@ -3,16 +3,13 @@
 use tairlock_core::{Key, key::slot::fence_key, op::Op};
 
 use super::api::{
-    BackendErrorKind, Client, Error, LossReason, Operation, WaitMode, distributed_lock,
-    testing::{Fault, TestStore},
+    BackendErrorKind, Error, LossReason, Operation, WaitMode, distributed_lock,
+    testing::{Fault, TestStore, set_default},
 };
 use crate::{
     options::{BY_ONE, confirmed_ttl, ttl},
     secs,
 };
-
-/// A constant is no template, so all callers would share this key.
-const UNFILLED: &str = "k:{name}";
 
 functions! {
     #[distributed_lock(keys = ["a", "k"], when = true, using = store.client())]
@@ -21,9 +18,10 @@ functions! {
         Ok(())
     }
 
-    #[distributed_lock(keys = ["a", UNFILLED], using = client)]
-    fn named(client: &Client, name: &str) -> Result<usize, Error> {
-        Ok(name.len())
+    #[distributed_lock(keys = ["a", "k"], on_busy = skip)]
+    fn lose_the_last_or_skip(store: &TestStore) -> Result<(), Error> {
+        store.lose("k", LossReason::HeldByOther);
+        Ok(())
     }
 
     /// The first lock is shared with this function, so only the last one is sent to the server.
@@ -41,26 +39,41 @@ async fn invalid_last_lock_fails_the_call() {
     let client = store.client();
     for last in [store.machine("other").lock("k"), client.lock("k").ttl(secs(9)).max_hold(secs(1))]
     {
-        let refused = call!(client.lock_all([client.lock("a"), last]).acquire());
-        assert!(matches!(refused, Err(Error::Config(_))), "{refused:?}");
+        let all = client.lock_all([client.lock("a"), last]);
+        for refused in [call!(all.acquire()).map(Some), call!(all.try_acquire())] {
+            assert!(matches!(refused, Err(Error::Config(_))), "{refused:?}");
+        }
     }
-    let refused = call!(named(&client, "x"));
-    assert!(matches!(refused, Err(Error::Config(_))), "{refused:?}");
 }
 
 #[tokio::test]
 async fn busy_last_lock_frees_all_others() {
     let store = TestStore::new();
-    let _elsewhere = store.hold("k");
-    assert!(call!(store.client().lock_all(["a", "b", "k"]).try_acquire()).unwrap().is_none());
+    let elsewhere = store.hold("k");
+    let locks = ["a", "b", "k"].map(|key| store.client().lock(key));
+    let all = store.client().lock_all(&locks);
+    assert!(call!(all.try_acquire()).unwrap().is_none());
     store.assert_released("a");
     store.assert_released("b");
+    drop(elsewhere);
+    let _guards = call!(all.try_acquire()).unwrap().unwrap();
+    for key in ["a", "b", "k"] {
+        store.assert_held(key);
+    }
 }
 
 #[tokio::test]
 async fn loss_of_the_last_lock_at_the_end_fails_a_conditional_call() {
     let lost = call!(lose_the_last(&TestStore::new()));
     assert!(matches!(lost, Err(Error::Lost { .. })), "{lost:?}");
+}
+
+#[tokio::test]
+async fn missing_default_client_or_lost_lock_is_no_skip() {
+    let store = TestStore::new();
+    assert!(matches!(call!(lose_the_last_or_skip(&store)), Err(Error::NoDefaultClient)));
+    let _default = set_default(store.client());
+    assert!(matches!(call!(lose_the_last_or_skip(&store)), Err(Error::Lost { .. })));
 }
 
 #[tokio::test]

@@ -103,6 +103,24 @@ async fn guarded_update_needs_its_lock() {
 }
 
 #[tokio::test]
+async fn missing_value_stays_missing_after_an_ignored_default_or_a_failed_change() {
+    let value = Client::in_memory().versioned::<i64>("k").default(5).integer();
+    assert!(matches!(call!(value.update(add_one)), Err(Error::NotFound { .. })));
+    let failed = call!(value.update_option(|n| n.replace(1).ok_or(Error::Closed)));
+    assert!(matches!(failed, Err(Error::Closed)), "{failed:?}");
+    assert_eq!(call!(Values::new(value.optional()).read()).unwrap(), None);
+}
+
+#[tokio::test]
+async fn store_that_checks_slots_demands_one_hash_tag() {
+    let store = TestStore::new();
+    store.check_slots();
+    let both = Values::new(["a", "k"].map(|key| store.client().versioned::<i64>(key)));
+    let error = call!(both.read()).unwrap_err().to_string();
+    assert!(error.contains("one hash tag"), "{error}");
+}
+
+#[tokio::test]
 async fn fenced_value_keeps_its_confirm_in_a_clone_with_another_codec() {
     let store = TestStore::new();
     store.set_replicas(1);
@@ -110,4 +128,8 @@ async fn fenced_value_keeps_its_confirm_in_a_clone_with_another_codec() {
     call!(value.clone().integer().set(&1, 7)).unwrap();
     store.fail_over();
     assert!(matches!(call!(value.set(&2, 6)), Err(Error::StaleFence { .. })));
+    // The same write of another machine has the same fence, which is not stale.
+    store.inject(Fault::conflict());
+    call!(value.clone().text().set(&"2".to_owned(), 7)).unwrap();
+    assert_eq!(call!(value.get()).unwrap().unwrap().value, 2);
 }

@@ -27,7 +27,7 @@ pub(super) fn take_errors() -> String {
     take_log().split_inclusive('\n').filter(|line| line.contains("ERROR")).collect()
 }
 
-pub(super) fn take_log() -> String {
+pub(crate) fn take_log() -> String {
     // The subscriber is global, because `tracing` caches for all threads whether an event is wanted.
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
