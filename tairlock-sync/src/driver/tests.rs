@@ -1,10 +1,12 @@
 //! Tests of the blocking driver on the embedded server, and on a server that loses replies.
 
 use std::{
+    cell::OnceCell,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
+        mpsc,
     },
     thread,
     time::{Duration, Instant},
@@ -138,9 +140,49 @@ fn invalid_options_are_refused_before_sending() {
         assert!(matches!(lock.try_acquire(), Err(Error::Config(_))));
     }
     assert_eq!(store.with_store(|store| store.applied()), 0);
-    assert!(Client::builder().build().is_err());
-    assert!(Client::builder().in_memory().in_memory().build().is_err());
     assert!(Client::builder().in_memory().response_timeout(Duration::ZERO).build().is_err());
+}
+
+#[test]
+#[cfg(feature = "cluster")]
+#[expect(deprecated, reason = "`quorum_stores` refuses a pool too")]
+fn pool_that_does_not_fit_the_target_is_refused() {
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = &format!("redis://{}", server.local_addr().unwrap());
+    let redis = redis::Client::open(url.as_str()).unwrap();
+    let pool = r2d2::Pool::builder().min_idle(Some(0)).build_unchecked(redis);
+    let pooled = || Client::builder().pool(pool.clone());
+    for (built, expected) in [
+        (pooled().in_memory().build(), "a client in memory has no pool"),
+        (pooled().quorum_stores([Arc::default()]).build(), "a client in memory has no pool"),
+        (pooled().cluster([url]).build(), "a cluster has pools of its own"),
+        (pooled().quorum([url]).build(), "a quorum has a pool of its own for each server"),
+        (pooled().url(url).build_lazy(), "pass one of them, or call `build`"),
+        (pooled().pool_size(1).build(), "`pool_size` is for a pool of the client's own"),
+        (Client::builder().url(url).pool_size(0).build(), "a pool has at least 1 connection"),
+    ] {
+        let Err(error @ Error::Config(_)) = built else { panic!("{expected}: {built:?}") };
+        assert!(error.to_string().ends_with(expected), "{error}");
+    }
+}
+
+#[test]
+fn wait_in_the_drop_of_a_thread_local_times_out() {
+    struct AtExit(crate::Lock, mpsc::Sender<Error>);
+    impl Drop for AtExit {
+        fn drop(&mut self) {
+            self.1.send(self.0.acquire().unwrap_err()).unwrap();
+        }
+    }
+    thread_local!(static LAST: OnceCell<AtExit> = const { OnceCell::new() });
+    let lock = Client::in_memory().lock("k").wait(ms(5));
+    let _held = lock.acquire().unwrap();
+    let (sender, errors) = mpsc::channel();
+    thread::spawn(move || {
+        // The thread's timers are first used after `LAST`, and therefore destroyed before it.
+        LAST.with(|last| last.get_or_init(|| AtExit(lock, sender)).0.acquire().is_err())
+    });
+    assert!(matches!(errors.recv_timeout(LONG), Ok(Error::TimedOut { .. })));
 }
 
 #[test]
