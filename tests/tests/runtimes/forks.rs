@@ -1,7 +1,7 @@
 //! The children of a process that has used tairlock, as in a prefork server.
 
 use std::{
-    env, iter,
+    env,
     panic::{AssertUnwindSafe, catch_unwind},
     process, thread,
     time::Duration,
@@ -9,7 +9,8 @@ use std::{
 
 use fork::{Fork, fork, waitpid};
 use redis::Commands as _;
-use tairlock::{Client, Error, Lease, distributed_lock};
+use smol::stream::StreamExt as _;
+use tairlock::{Client, Error, Leadership, Lease, distributed_lock};
 use tairlock_tests::{HANG_TIMEOUT, Server, real_time::await_renewal};
 
 use crate::own_process;
@@ -22,9 +23,7 @@ fn alone(parent: impl FnOnce()) {
         return parent();
     }
     let server = Server::redis7().start().expect("a server");
-    let mut process = own_process::start("parent", &server.url());
-    let output = String::from_iter(iter::from_fn(|| process.next_line()));
-    assert!(process.exited_successfully() && output.contains("1 passed"), "{output}");
+    own_process::assert_passes(own_process::start("parent", &server.url()));
 }
 
 /// Runs `work` in `count` children at once, and waits for their success.
@@ -142,6 +141,10 @@ fn smol_works_in_a_child_unless_the_parent_has_used_it() {
                 let error = result.expect_err("no timer would fire").to_string();
                 assert!(error.contains("after a fork") && error.contains("use tokio"), "{error}");
             }
+            let observer = Client::in_memory().election("e").observe().expect("an observer");
+            let changes: Vec<_> = smol::block_on(observer.collect());
+            let [Leadership::Unknown(error)] = &changes[..] else { panic!("{changes:?}") };
+            assert!(error.to_string().contains("after a fork"), "{error}");
             on_tokio(lock()).expect("a lock");
         });
     });

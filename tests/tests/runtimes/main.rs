@@ -8,3 +8,4 @@ mod frozen;
 mod isolate;
 mod own_process;
 mod several;
+mod variables;
