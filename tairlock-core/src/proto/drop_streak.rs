@@ -14,7 +14,7 @@ const MAX_GAP: Duration = Duration::from_micros(50);
 /// A dropped guard waits for its release. A thread that drops thousands of guards leaves most of the releases to the lease
 /// manager, which sends them in batches.
 #[derive(Clone, Copy, Debug)]
-pub struct DropStreak {
+pub(crate) struct DropStreak {
     count: u32,
     ended_at: Timestamp,
 }
@@ -22,26 +22,20 @@ pub struct DropStreak {
 impl DropStreak {
     /// Creates the streak of a thread that has dropped no guard since its last acquire.
     #[must_use]
-    pub const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self { count: 0, ended_at: Timestamp::from_nanos(0) }
     }
 
     /// Begins a drop, and returns whether it waits for its release.
-    pub fn begin(&mut self, now: Timestamp) -> bool {
+    pub(crate) fn begin(&mut self, now: Timestamp) -> bool {
         let is_next = now.since(self.ended_at) <= MAX_GAP;
         self.count = if is_next { self.count.saturating_add(1) } else { 1 };
         self.count <= MAX_ROUND_TRIPS
     }
 
     /// Ends the drop.
-    pub const fn end(&mut self, now: Timestamp) {
+    pub(crate) const fn end(&mut self, now: Timestamp) {
         self.ended_at = now;
-    }
-}
-
-impl Default for DropStreak {
-    fn default() -> Self {
-        Self::new()
     }
 }
 
