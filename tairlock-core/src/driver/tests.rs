@@ -1,0 +1,210 @@
+//! Calls on a scripted server, for the replies and the losses of a runtime that the test kit lacks.
+
+use std::{
+    cell::{Cell, OnceCell},
+    future::ready,
+    pin::pin,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
+
+use super::{
+    backend::{Backend, Call, Connection, ConnectionRole, Primary, SharedConnection},
+    once::{DriverGuard, RecordCall, listing::remaining},
+    value::UpdateCall,
+    *,
+};
+use crate::{
+    BackendError, BackendErrorKind, Codec, Error, Expiry, Key, Operation,
+    client::config::ClientOptions,
+    op::{Op, PubSubChannel, Response},
+    options::LockOptions,
+    proto::{Address, OnInvalidation, StateMachine, Step, UpdateStep},
+    time::{self, Sleep, Timestamp},
+    value::{Change, StoredValue, ValueAction, ValueRequest},
+};
+
+type Reply = Result<Response, BackendError>;
+
+thread_local!(static HAS_RUNTIME: Cell<bool> = const { Cell::new(true) });
+
+/// A runtime whose timers end at once, and which runs no task.
+#[derive(Debug)]
+struct Runtime;
+
+impl Io for Runtime {
+    fn may_block(&self) -> bool {
+        false
+    }
+
+    fn check_executor(&self) -> Result<(), BackendError> {
+        HAS_RUNTIME.get().then_some(()).ok_or_else(no_runtime)
+    }
+
+    fn sleep_until(&self, _at: Timestamp) -> Sleep {
+        Box::pin(ready(()))
+    }
+
+    fn spawn_background(&self, _task: BoxFuture<'static, ()>) {}
+
+    fn spawn_worker(&self, _task: BoxFuture<'static, ()>) -> std::io::Result<()> {
+        Ok(())
+    }
+}
+
+fn no_runtime() -> BackendError {
+    BackendError::new(BackendErrorKind::Config, "no runtime")
+}
+
+/// The only primary of a cluster. It cannot be examined.
+#[derive(Clone, Copy, Debug)]
+struct Server(fn(&Op) -> Reply);
+
+impl Connection for Server {
+    fn execute<'a>(&'a self, op: &'a Op, _: Call, _: Duration) -> BoxFuture<'a, Reply> {
+        Box::pin(ready(self.0(op)))
+    }
+}
+
+type Connecting<'a> = BoxFuture<'a, Result<SharedConnection, BackendError>>;
+
+impl Backend for Server {
+    fn connection(&self, _: ConnectionRole, _: Duration) -> Connecting<'_> {
+        Box::pin(ready(Ok(Arc::new(*self) as SharedConnection)))
+    }
+
+    fn subscribe(&self, _: PubSubChannel, _: OnInvalidation) -> Connecting<'_> {
+        Box::pin(std::future::pending())
+    }
+
+    fn primaries(&self) -> BoxFuture<'_, Result<Option<Vec<Primary>>, BackendError>> {
+        let primary = Primary { address: Address::new("a", 1), slot: 0, backend: Arc::new(*self) };
+        Box::pin(ready(Ok(Some(vec![primary]))))
+    }
+
+    fn address(&self) -> String {
+        "a:1".to_owned()
+    }
+}
+
+fn client(respond: fn(&Op) -> Reply) -> Arc<ClientCore> {
+    let server = Arc::new(Server(respond));
+    Arc::new(ClientCore::new(Arc::new(Runtime), server, ClientOptions::default()))
+}
+
+fn at_once<T>(call: impl Future<Output = T>) -> T {
+    let polled = pin!(call).poll(&mut Context::from_waker(Waker::noop()));
+    let Poll::Ready(output) = polled else { panic!("the call waits") };
+    output
+}
+
+fn key() -> Key {
+    Key::new("k").unwrap()
+}
+
+#[test]
+fn call_without_a_runtime_fails_and_sends_nothing() {
+    let client = client(|op| panic!("{op:?}"));
+    let request = ValueRequest::new(key());
+    let entry = client.state.values.recall(&key());
+    HAS_RUNTIME.set(false);
+    for (error, expected) in [
+        (at_once(election::leader(&client, &key())).err(), Operation::Inspect),
+        (at_once(remaining(&client, b"k")).err(), Operation::Read),
+        (at_once(value::access::read(&client, &request, &entry)).err(), Operation::Read),
+    ] {
+        let Some(Error::Backend { key: named, operation, error }) = error else { panic!() };
+        assert_eq!((named, operation, error), (Some(key()), expected, no_runtime()));
+    }
+    assert!(!at_once(client.close()), "it cannot wait for its releases");
+}
+
+#[test]
+fn update_that_leaves_its_runtime_fails() {
+    let client = client(|_| Ok(Response::KeyMissing));
+    let request = ValueRequest::new(key());
+    let entry = client.state.values.recall(&key());
+    let mut update = UpdateCall::begin(&client, &request, &entry).unwrap();
+    assert!(matches!(at_once(update.next_step()), UpdateStep::Compute(None)));
+    HAS_RUNTIME.set(false);
+    update.computed(Change::Write(b"new"[..].into()));
+    let step = at_once(update.next_step());
+    assert!(matches!(&step, UpdateStep::Failed(_, error) if *error == no_runtime()), "{step:?}");
+}
+
+#[test]
+fn grant_that_a_shutdown_overtakes_is_released_despite_min_hold() {
+    thread_local!(static CLIENT: OnceCell<Arc<ClientCore>> = const { OnceCell::new() });
+    let client = client(|_| {
+        CLIENT.with(|client| client.get().unwrap().state.begin_draining());
+        Ok(Response::Granted)
+    });
+    CLIENT.with(|it| it.set(Arc::clone(&client))).unwrap();
+    let mut options = LockOptions::new(key());
+    options.hold.min = Some(Duration::from_secs(600));
+    assert!(matches!(at_once(acquire(&client, &options)), Err(Error::Closed)));
+    let step = client.lease_worker.with_manager(|manager| manager.poll(time::now()));
+    assert!(matches!(step, Step::Send { op: Op::Release { .. }, .. }), "{step:?}");
+}
+
+#[test]
+fn health_check_fails_without_a_grant_or_without_time() {
+    let slow = |_: &Op| {
+        let end = time::now() + Duration::from_micros(1);
+        while time::now() < end {}
+        Ok(Response::Granted)
+    };
+    for (client, limit, expected) in [
+        (client(|_| Ok(Response::Busy)), Duration::MAX, "the server did not grant a free lock"),
+        (client(slow), Duration::from_micros(1), "did not end within its timeout"),
+    ] {
+        let error = at_once(check_health(&client, limit)).unwrap_err().to_string();
+        assert!(error.contains(expected) && error.contains("a:1"), "{error}");
+    }
+}
+
+#[test]
+fn primary_that_cannot_be_examined_is_a_finding_or_an_error() {
+    let client = client(|op| panic!("{op:?}"));
+    let report = at_once(doctor(&client)).unwrap();
+    let names_it = report.findings.iter().any(|it| it.reason.starts_with("a:1: the primary does"));
+    assert!(names_it && !report.is_sound(), "{report}");
+    let error = at_once(doctor_reports(&client)).unwrap_err();
+    assert!(matches!(error, Error::Backend { operation: Operation::Diagnose, .. }), "{error:?}");
+}
+
+impl DriverGuard for Guard {
+    fn new(guard: Guard) -> Self {
+        guard
+    }
+
+    fn core(&self) -> &Guard {
+        self
+    }
+
+    fn core_mut(&mut self) -> &mut Guard {
+        self
+    }
+}
+
+#[test]
+fn large_record_is_not_sent_again_after_an_unknown_error() {
+    thread_local!(static COPIES: Cell<u32> = const { Cell::new(0) });
+    let client = client(|op| match op {
+        Op::Value(op) if op.action == ValueAction::Read => {
+            Ok(Response::Current(StoredValue { value: [0].into(), version: 1, write_id: None }))
+        }
+        Op::Value(_) => {
+            COPIES.set(COPIES.get() + 1);
+            Err(BackendError::from_server("ERR", "purple teapot"))
+        }
+        Op::Release { .. } => Ok(Response::Released),
+        _ => Ok(Response::Granted),
+    });
+    let lock = LockOptions::new(key());
+    let call = RecordCall::new(&client, lock, key(), Codec::BYTES, Expiry::LONGEST).unwrap();
+    let edited = at_once(call.edit::<Guard>(Expiry::Keep, |_| Ok(Some(vec![7; 1 << 20]))));
+    assert!(edited.unwrap_err().to_string().contains("purple teapot"));
+    assert_eq!(COPIES.get(), 1);
+}
