@@ -152,5 +152,8 @@ mod tests {
         for error in [inspect(reply).unwrap_err(), resized.unwrap_err()] {
             assert!(matches!(error, Error::OtherKind { wanted: KIND, found, .. } if found == kind));
         }
+        let plain = KeyState { token: Token::from_bytes("other"), ttl: None };
+        let error = inspect(Response::Holder(plain)).unwrap_err();
+        assert!(matches!(error, Error::OtherKind { wanted: KIND, found: LockKind::Exclusive, .. }));
     }
 }

@@ -33,18 +33,24 @@ fn lease_near_max_hold_joins_no_batch() {
 
 #[test]
 fn renewal_beyond_64_in_flight_waits_for_a_reply() {
-    let (mut kept, mut sent) = (Leases::new(), Vec::new());
-    for nth in 0..70 {
-        let (_, handle) = kept.hold(&format!("k{nth}"), 30_000, HoldLimits::default(), at(0));
-        kept.manager.extend(handle, Ttl::DEFAULT, at(0));
-        if let Step::Send { id, .. } = kept.manager.poll(at(0)) {
-            sent.push(id);
+    for (is_released, expected) in [(false, &[(at(0), 6)][..]), (true, &[])] {
+        let (mut kept, mut sent) = (Leases::new(), Vec::new());
+        for nth in 0..70 {
+            let (lease, handle) =
+                kept.hold(&format!("k{nth}"), 30_000, HoldLimits::default(), at(0));
+            kept.manager.extend(handle, Ttl::DEFAULT, at(0));
+            if let Step::Send { id, .. } = kept.manager.poll(at(0)) {
+                sent.push(id);
+            }
+            assert!(matches!(kept.manager.poll(at(0)), Step::Wait(_)));
+            if is_released && nth >= 64 {
+                kept.end_release(&lease, handle, Ok(Response::Released), at(0)).map(drop).unwrap();
+            }
         }
-        assert!(matches!(kept.manager.poll(at(0)), Step::Wait(_)));
+        assert_eq!(sent.len(), 64);
+        kept.manager.handle(Event::Reply(sent[0], Ok(Response::Renewed)), at(0));
+        assert_eq!(batches(kept.run(at(0), |_| false)), expected);
     }
-    assert_eq!(sent.len(), 64);
-    kept.manager.handle(Event::Reply(sent[0], Ok(Response::Renewed)), at(0));
-    assert_eq!(batches(kept.run(at(0), |_| false)), [(at(0), 6)]);
 }
 
 #[test]

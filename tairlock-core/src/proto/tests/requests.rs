@@ -2,7 +2,10 @@
 
 use super::{lease_manager::Leases, *};
 use crate::{
-    Error, LossReason, Permits, ReleaseOutcome, lease::detached::DetachedLease, options::HoldLimits,
+    Error, LossReason, Operation, Permits, ReleaseOutcome,
+    lease::{detached::DetachedLease, downgrade, holder::Holder, holders::on_resized},
+    op::KeyState,
+    options::HoldLimits,
 };
 
 fn refused() -> BackendError {
@@ -19,8 +22,11 @@ fn attempts(mut machine: impl StateMachine, error: &BackendError, now: Timestamp
     let mut step = machine.poll(at(0));
     while let (Step::Send { id, .. }, 0..3) = (step, count) {
         count += 1;
+        let stray = Event::Reply(RequestId(99), Ok(Response::Released));
+        assert!(matches!(machine.advance(Some(stray), now), Step::Wait(Timestamp::NEVER)));
         step = machine.advance(Some(Event::Reply(id, Err(error.clone()))), now);
     }
+    assert!(matches!(machine.poll(now), Step::Wait(Timestamp::NEVER)), "it ends only once");
     count
 }
 
@@ -69,6 +75,7 @@ fn release_batch_repeats_only_the_failed_part() {
     assert_eq!(op.key(), Some(&Key::new("a").unwrap()), "a single release is no batch");
     // A reply to the first request does not answer the second.
     batch.handle(Event::Reply(first, Err(lost_reply())), at(2));
+    assert!(matches!(batch.poll(at(2)), Step::Wait(Timestamp::NEVER)));
     batch.handle(Event::Reply(id, Ok(Response::Released)), at(2));
     let Step::Done(replies) = batch.poll(at(2)) else { panic!("done") };
     let finish = |reply| leases.manager.finish_release(reply, at(2)).unwrap();
@@ -109,4 +116,27 @@ fn late_or_failed_resumption_grants_nothing() {
     let failed = |kind| resumption.grant(Err(BackendError::new(kind, "no")), at(1));
     assert!(matches!(failed(BackendErrorKind::NoQuorum), Err(Error::NoQuorum { .. })));
     assert!(matches!(failed(BackendErrorKind::Timeout), Err(Error::Backend { .. })));
+}
+
+#[test]
+fn unexpected_reply_is_an_ambiguous_error_of_its_operation() {
+    let odd = || Ok(Response::AckedReplicas(1));
+    let (lease, _) = Leases::new().hold("k", 10_000, HoldLimits::default(), crate::time::now());
+    let inspect = |reply| Holder::from_reply(key(), Operation::Inspect, reply, |_| false);
+    let held = Response::Holder(KeyState { token: token("other"), ttl: None });
+    let holder = inspect(Ok(held)).unwrap().unwrap();
+    let resumption = Resumption::new(detached(), token("new"), at(0), 0);
+    for (error, expected, subject) in [
+        (downgrade::on_reply(&lease, odd()).err(), Operation::Renew, "a downgrade"),
+        (inspect(odd()).err(), Operation::Inspect, "an inspection"),
+        (holder.on_released(key(), odd(), |_| panic!("held")).err(), Operation::ForceRelease, ""),
+        (on_resized(&request(300, 0), odd()).err(), Operation::Write, "about permits"),
+        (fenced_read(key(), odd()).err(), Operation::Read, "a fenced value"),
+        (resumption.grant(odd(), at(1)).err(), Operation::Resume, "resumption of a lease"),
+    ] {
+        let Some(Error::Backend { operation, error, .. }) = error else { panic!("{error:?}") };
+        assert_eq!((operation, error.kind()), (expected, BackendErrorKind::UnexpectedReply));
+        let text = format!("{subject} got an unexpected reply");
+        assert!(error.is_ambiguous() && error.to_string().contains(&text), "{error}");
+    }
 }

@@ -138,10 +138,16 @@ fn lock_is_released_if_the_next_waiter_is_not_polled() {
 }
 
 #[test]
-fn cancelled_waiter_releases_the_transferred_lease() {
-    let mut of = fixture(&request(30_000, 60_000), HoldLimits::default());
-    assert!(of.drop_guard(at(5)));
-    assert_eq!(of.next.orphaned_tokens(), [of.holder.0.token().clone()]);
+fn cancelled_or_closed_waiter_releases_the_transferred_lease() {
+    for closes in [false, true] {
+        let mut of = fixture(&request(30_000, 60_000), HoldLimits::default());
+        assert!(of.drop_guard(at(5)));
+        if closes {
+            of.keys.close();
+            assert!(matches!(of.poll_next(at(6)), Ok(AcquireOutcome::Closed)));
+        }
+        assert_eq!(of.next.orphaned_tokens(), [of.holder.0.token().clone()]);
+    }
 }
 
 /// `Client::force_release` promises that a guard of the same client learns of it at once.

@@ -197,6 +197,13 @@ fn batch_of_a_wrong_length_is_no_vote() {
 }
 
 #[test]
+fn unexpected_reply_to_an_acquire_is_no_vote_and_may_have_stored_the_token() {
+    let mut round = Round::new(&acquire("a"));
+    round.replies([Ok(Response::Renewed), Ok(Response::Granted), Ok(Response::Granted)]);
+    assert_eq!(round.output, Some(Ok(Response::Granted.except_on(MemberSet::of([0])))));
+}
+
+#[test]
 fn rejoined_member_votes_only_for_its_key() {
     let mut round = Round::new(&Op::RenewBatch(vec![renewal("j", None), renewal("k", None)]));
     let lost = batch([Response::HeldByOther, Response::KeyMissing]);

@@ -28,6 +28,7 @@ fn outcome<const N: usize>(
         reply(&mut access, next, at(0));
     }
     let Step::Done(outcome) = access.poll(at(0)) else { panic!("ends") };
+    assert!(matches!(access.poll(at(0)), Step::Wait(Timestamp::NEVER)), "it ends only once");
     outcome
 }
 

@@ -16,6 +16,18 @@ fn queued_updates_share_one_write() {
     client.commit(&mut server, at(0));
     assert!(updates.iter_mut().all(|(_, update)| client.is_committed(update)));
     assert_eq!((text(&mut server).as_str(), server.sent_ops.len()), ("-abc", 1));
+    assert_eq!(client.poll(&mut updates[0].1, at(0)).err(), Some(Timestamp::NEVER), "it has ended");
+}
+
+#[test]
+fn group_that_creates_and_removes_a_value_only_reads() {
+    let mut server = Server::default();
+    let mut client = Client::new(&mut server);
+    let [mut creating, mut removing] = [(); 2].map(|()| client.update(&request()));
+    client.compute(&mut creating, Change::Write(bytes("a")));
+    client.compute(&mut removing, Change::Remove);
+    client.read_for(&mut removing, &mut server, at(0));
+    assert!(client.is_committed(&mut creating) && client.is_committed(&mut removing));
 }
 
 #[test]
@@ -323,6 +335,47 @@ fn update_leaves_the_copy_if_the_write_ahead_takes_too_long() {
     client.commit(&mut server, at(5));
     assert!(client.is_committed(&mut next));
     assert_eq!(text(&mut server), "-an");
+}
+
+#[test]
+fn copy_without_a_late_change_is_that_of_the_request_ahead() {
+    for (mut server, change, expected) in [
+        (Server::default(), Change::Write(bytes("a")), Some(bytes("a"))),
+        (server(), Change::Remove, None),
+        (server(), Change::Nothing, Some(bytes("-"))),
+    ] {
+        let mut client = Client::new(&mut server);
+        let brief = request().timeout(ms(5)).unwrap();
+        let [mut ahead, mut late, mut next] =
+            [request(), brief, request()].map(|request| client.update(&request));
+        client.compute(&mut ahead, change);
+        let mut commit = client.commit.take().expect("a commit");
+        assert!(matches!(commit.poll(at(0)), Step::Send { .. }));
+        client.compute(&mut late, Change::Write(bytes("l")));
+        assert!(client.poll(&mut late, at(5)).is_err(), "it tries on its own");
+        let step = client.poll(&mut next, at(5));
+        assert!(matches!(&step, Ok(UpdateStep::Compute(copy)) if *copy == expected), "{step:?}");
+    }
+}
+
+#[test]
+fn last_attempt_behind_a_refused_write_ends_with_its_error() {
+    let mut server = server();
+    let mut client = Client::new(&mut server);
+    let mut ahead = client.update(&request());
+    let mut behind = client.update(&request().max_attempts(1).unwrap());
+    client.read_for(&mut behind, &mut server, at(0));
+    client.append(&mut ahead, "a", at(0));
+    let mut commit = client.commit.take().expect("a commit");
+    let Step::Send { id, .. } = commit.poll(at(0)) else { panic!("sends") };
+    client.append(&mut behind, "b", at(0));
+    let denied = BackendError::new(BackendErrorKind::Permission, "no");
+    _ = commit.advance(Some(Event::Reply(id, Err(denied.clone()))), at(0));
+    let step = client.poll(&mut behind, at(0));
+    assert!(
+        matches!(&step, Ok(UpdateStep::Failed(Operation::Write, it)) if *it == denied),
+        "{step:?}"
+    );
 }
 
 #[test]
