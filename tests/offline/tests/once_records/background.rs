@@ -78,15 +78,20 @@ async fn other_fingerprint_waits_for_a_pending_end() {
 /// A failover brought *begun* back, although the client knew the end, and `shutdown` returned `true`.
 #[tokio::test]
 async fn unconfirmed_end_is_written_again_for_a_minute() {
-    for (result, failover_after, next) in
-        [(Ok(7), 50, Some(7)), (Err(DECLINED), 50, Some(99)), (Ok(7), 70, None)]
-    {
+    for (result, failover_after, next) in [
+        (Ok(7), 0, Some(7)),
+        (Ok(7), 50, Some(7)),
+        (Err(DECLINED), 50, Some(99)),
+        (Ok(7), 70, None),
+    ] {
         let store = TestStore::new();
         store.replicate();
         let once = store.client().once("k").confirm(Confirm::replicas(1));
         _ = store
             .run(once.run(|_| async {
                 store.set_replicas(0);
+                // An early failover then comes between the two reads of one attempt.
+                store.inject(Fault::slow(ms(500)).during(Operation::Read));
                 result
             }))
             .await;
@@ -171,6 +176,16 @@ async fn large_result_gets_more_time_on_a_slow_link() {
     let last = store.history().into_iter().rfind(|it| it.operation == Operation::Write).unwrap();
     assert_eq!(last.outcome, tairlock::testing::Outcome::Done);
     assert!(is_done(&store).await);
+}
+
+#[tokio::test]
+async fn large_result_whose_reply_is_lost_is_found_by_a_slow_read() {
+    let store = TestStore::new();
+    store.inject(Fault::slow(ms(3_000)).on(RECORD).during(Operation::Read).after(1).always());
+    end_large(&store, large(&store), [Fault::reply_lost().always()]).await;
+    store.advance(secs(60)).await;
+    store.assert_all_released();
+    assert!(store.run(store.client().shutdown(secs(1))).await, "the end counts as recorded");
 }
 
 #[tokio::test]

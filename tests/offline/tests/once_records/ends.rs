@@ -58,6 +58,8 @@ async fn local_caller_waits_for_a_record_whose_lease_is_lost() {
     }));
     assert_eq!(ran.await.unwrap(), 7);
     assert!(store.run(run(store.client(), 8)).await.unwrap_err().is_busy());
+    let impatient = store.run(once.wait(ms(0)).run(|_| async { Outcome::Ok(8) })).await;
+    assert!(matches!(impatient, Err(Error::Busy { .. })), "{impatient:?}");
     store.heal();
     assert_eq!(store.run(run(store.client(), 8)).await.unwrap(), 7);
 }

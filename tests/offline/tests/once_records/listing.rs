@@ -1,7 +1,8 @@
 //! Code finds the unknown outcomes, and settles them.
 
 use tairlock::{
-    Client, Error, UnknownRun, UnknownRuns,
+    __private::{Wanted, record_scan},
+    BackendErrorKind, Client, Error, Operation, UnknownRun, UnknownRuns,
     testing::{Fault, TestStore},
 };
 
@@ -89,6 +90,22 @@ async fn unreadable_record_is_reported_and_hides_no_other() {
     let [Error::Decode { key, .. }] = page.unreadable() else { panic!("{page:?}") };
     assert_eq!((key.as_bytes(), page.iter().len()), (&b"a:tairlock:once"[..], 1));
     log.assert(&["could not read"]);
+}
+
+#[tokio::test]
+async fn lock_that_is_taken_for_a_request_is_not_reported_as_unreadable() {
+    let store = TestStore::new();
+    let client = &store.client();
+    for key in ["a", "a:lock"] {
+        let value = client.versioned::<()>(key).text();
+        value.create(&r#"{"fingerprint":"#.to_owned()).await.unwrap();
+    }
+    store.inject(Fault::refused(BackendErrorKind::WrongType).during(Operation::Read).always());
+    let read = |key| async move { client.versioned::<u32>(key).read().await.map(|_| None) };
+    let mut scan = record_scan(client, Wanted::UnfinishedRequests, b"*");
+    let page = scan.next_page::<(), _, _>(read, drop).await.unwrap().unwrap();
+    let [Error::Backend { key: Some(key), .. }] = page.unreadable() else { panic!("{page:?}") };
+    assert_eq!(key.as_bytes(), b"a");
 }
 
 #[tokio::test]

@@ -4,9 +4,10 @@ use std::{pin::pin, sync::Barrier, thread};
 
 use futures_util::future::{join, join_all, poll_immediate};
 use tairlock::{
-    BackendErrorKind, Client, Error, Values, optimistic_retry,
+    BackendErrorKind, Client, Error, Operation, Values, optimistic_retry,
     testing::{Fault, Outcome, TestStore},
 };
+use tairlock_core::value::MAX_VERSION;
 use tokio::{sync::Semaphore, task::JoinHandle};
 
 use crate::{ms, stored};
@@ -21,6 +22,11 @@ async fn transfer(
 ) -> Result<i64, Error> {
     (*a, *b) = (*a - 1, *b + 1);
     Ok(*b)
+}
+
+fn add_ten(value: &mut i64) -> Result<(), Error> {
+    *value += 10;
+    Ok(())
 }
 
 /// Returns a store whose replies take `millis`.
@@ -138,6 +144,18 @@ async fn slow_body_is_passed_at_once_and_then_gets_time() {
 }
 
 #[tokio::test]
+async fn update_whose_turn_comes_too_late_makes_an_attempt_without_it() {
+    let store = TestStore::new();
+    store.inject(Fault::slow(ms(500)).during(Operation::Write));
+    let ahead = crowd(&store, 1);
+    store.advance(ms(1)).await;
+    let late = Values::new(store.client().versioned::<i64>("0").timeout(ms(100)));
+    store.run(late.update(add_ten)).await.unwrap();
+    assert_eq!((store.elapsed(), stored(&store, "0").await), (ms(101), Some(11)));
+    assert!(matches!(outcomes(&store, ahead).await[..], [Ok(1)]));
+}
+
+#[tokio::test]
 async fn nested_update_takes_no_turn() {
     #[optimistic_retry(keys = ["0"], default = 0, max_attempts = 1, using = client)]
     async fn outer(#[value] _balance: &mut i64, client: Client) -> Result<i64, Error> {
@@ -192,6 +210,17 @@ async fn exhausted_names_the_key_that_conflicted() {
     let outcome = both.update(|_| Ok::<_, Error>(())).await;
     let Err(Error::Exhausted { key: Some(key), .. }) = outcome else { panic!("{outcome:?}") };
     assert_eq!(key.as_bytes(), b"busy");
+}
+
+#[tokio::test]
+async fn value_at_its_last_version_is_named_and_stays() {
+    let store = TestStore::new();
+    let value = store.client().versioned::<i64>("old").initial_version(MAX_VERSION - 1);
+    value.create(&0).await.unwrap();
+    Values::new(&value).update(add_ten).await.unwrap();
+    let error = Values::new(&value).update(add_ten).await.unwrap_err().to_string();
+    assert!(error.contains("old") && error.contains("the last there is"), "{error}");
+    assert_eq!(stored(&store, "old").await, Some(10));
 }
 
 /// The first transfer changed nothing, so all others began together, and 86 or more of them failed.
