@@ -3,8 +3,17 @@
 
 use std::{
     panic::{RefUnwindSafe, UnwindSafe},
-    sync::Arc,
+    sync::{Arc, mpsc},
     time::Duration,
+};
+
+use tairlock_core::{
+    BackendError, BackendErrorKind, Key, Label, Permits, Token, Ttl,
+    memory::SharedStore,
+    op::{EnterMode, Op, PubSubChannel, QueueEntry, Response},
+    proto::{Address, Redirect},
+    testing::TestServer,
+    time::Clock,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -123,9 +132,45 @@ fn severities_keep_their_order() {
     assert!([Severity::Notice, Severity::Warning, Severity::Critical].is_sorted());
 }
 
+#[test]
+fn internal_methods_of_errors_forward() {
+    let moved = BackendError::from_server("MOVED", "7 :2").redirect(&Address::new("a", 1));
+    assert_eq!(moved, Some(Redirect::Moved { slot: 7, to: Address::new("a", 2) }));
+    assert!(BackendError::from_server("TRYAGAIN", "later").is_slot_moving());
+    let error = BackendError::new(BackendErrorKind::Timeout, "silence").with_address("a:1");
+    assert!(error.to_string().starts_with("a:1: silence") && !error.is_slot_moving());
+    assert_eq!(error.without_disconnect().kind(), BackendErrorKind::NotReady);
+}
+
+#[test]
+fn internal_methods_of_tokens_and_stores_forward() {
+    let clock = || Clock::of_test(Arc::clone(TestServer::new(1).clock()));
+    let token = Token::generate_by(&Label::none(), &clock());
+    assert_eq!(token, Token::generate_at(&Label::none(), &clock()));
+    assert_eq!(token.clone().with_permits(Some(Permits::READ)).permits(), Some(Permits::READ));
+
+    let store = Arc::new(SharedStore::with_clock(clock()));
+    let key = Key::new("k").expect("a key");
+    let acquire = Op::Acquire { key: key.clone(), token: token.clone(), ttl: Ttl::DEFAULT };
+    let delivery = TestServer::new(1).deliver("a", &acquire, SECOND, |op| store.apply(op));
+    assert_eq!((delivery.reply, store.with(|it| it.applied())), (Ok(Response::Granted), 1));
+
+    let (on_change, events) = mpsc::channel();
+    let on_message = on_change.clone();
+    let listener = store.listen(Arc::new(move |_| _ = on_change.send("change")));
+    listener.apply(&Op::Inspect(key.clone())).expect("a holder");
+    let channel = PubSubChannel::generate();
+    let _open = store.subscribe(channel.clone(), Arc::new(move |_| _ = on_message.send("offer")));
+    let entry = QueueEntry::without_queue(&key, &Token::from_bytes("b"), Ttl::DEFAULT, None);
+    let entry = QueueEntry { mode: EnterMode::Join(None), channel: Some(channel), ..entry };
+    store.apply(&Op::Enter(entry)).expect("queued");
+    store.apply(&Op::Release { key, token }).expect("released");
+    assert_eq!(Vec::from_iter(events.try_iter()), ["offer", "change"]);
+}
+
 #[tokio::test]
 async fn quorum_of_stores_needs_a_majority() {
-    use ::tairlock::{Client, ConfigError, Error, memory::SharedStore};
+    use ::tairlock::{Client, ConfigError, Error};
     let stores: [Arc<SharedStore>; 3] = Default::default();
     let mut guards = Vec::new();
     for store in &stores[..2] {
