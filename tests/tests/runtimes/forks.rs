@@ -1,6 +1,7 @@
 //! The children of a process that has used tairlock, as in a prefork server.
 
 use std::{
+    cell::Cell,
     env,
     panic::{AssertUnwindSafe, catch_unwind},
     process, thread,
@@ -10,7 +11,7 @@ use std::{
 use fork::{Fork, fork, waitpid};
 use redis::Commands as _;
 use smol::stream::StreamExt as _;
-use tairlock::{Client, Error, Leadership, Lease, distributed_lock};
+use tairlock::{Client, Error, Leadership, Lease, Values, distributed_lock};
 use tairlock_tests::{HANG_TIMEOUT, Server, real_time::await_renewal};
 
 use crate::own_process;
@@ -112,17 +113,23 @@ fn child_and_grandchild_each_set_one_async_default() {
 }
 
 #[test]
-fn shutdown_of_an_inherited_client_returns_and_leaves_the_parents_locks() {
+fn inherited_client_and_guards_leave_the_parents_locks() {
     alone(|| {
         let client = connect();
         let blocking = tairlock_sync::Client::from_env().expect("a client");
         let _held = on_tokio(client.lock("a").ttl(LONG).acquire()).expect("a lock");
-        let _also_held = blocking.lock("b").ttl(LONG).acquire().expect("a lock");
+        let guards = ["b", "c"].map(|key| blocking.lock(key).ttl(LONG).acquire().expect("a lock"));
+        let guards = Cell::new(Some(guards));
         in_children(1, || {
+            let [released, detached] = guards.take().expect("the guards");
+            assert!(matches!(released.extend(LONG), Err(Error::Closed)));
+            assert!(matches!(released.release(), Err(Error::Closed)));
+            assert!(matches!(detached.detach(), Err(Error::Closed)));
+            assert!(matches!(blocking.once::<u8>("d").status(), Err(Error::Closed)));
             assert!(on_tokio(client.shutdown(LONG)) && on_tokio(client.close()));
             assert!(blocking.shutdown(LONG) && blocking.close());
         });
-        for key in ["a", "b"] {
+        for key in ["a", "b", "c"] {
             assert!(blocking.inspect(key).expect("a reply").is_some(), "{key}");
         }
     });
@@ -137,7 +144,9 @@ fn smol_works_in_a_child_unless_the_parent_has_used_it() {
         in_children(1, || smol::block_on(lock()).expect("a lock"));
         smol::block_on(lock()).expect("a lock");
         in_children(1, || {
-            for result in [smol::block_on(lock()), async_std::task::block_on(lock())] {
+            let values = Values::new(Client::in_memory().versioned::<u8>("v"));
+            let read = smol::block_on(values.read()).map(drop);
+            for result in [smol::block_on(lock()), async_std::task::block_on(lock()), read] {
                 let error = result.expect_err("no timer would fire").to_string();
                 assert!(error.contains("after a fork") && error.contains("use tokio"), "{error}");
             }

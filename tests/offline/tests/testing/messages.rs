@@ -35,6 +35,29 @@ async fn message_names_the_holder_and_its_time() {
     assert!(text.starts_with("expected `order:7` to be free for `hold`, but \"b\" has"), "{text}");
 }
 
+/// The test kit gives up after ten seconds of real time, so the cases run side by side.
+#[cfg(feature = "large")]
+#[test]
+fn test_that_stands_still_fails_with_its_cause() {
+    use std::task::{Context, Waker};
+
+    fn fails_with(expected: &str, test: impl AsyncFnOnce(TestStore)) {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let text = message(|| runtime.block_on(async { test(TestStore::new()).await }));
+        assert!(text.contains(expected), "{text}");
+    }
+    std::thread::scope(|scope| {
+        scope.spawn(|| fails_with("`k` for 10s", async |store| store.wait_for_waiter("k").await));
+        fails_with("does not poll it; spawn the call", async |store| {
+            let _held = store.hold("k");
+            let lock = store.client().lock("k").wait(secs(1));
+            let mut waiting = Box::pin(lock.acquire());
+            assert!(waiting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+            store.advance(secs(2)).await;
+        });
+    });
+}
+
 #[test]
 fn outcome_of_a_command_is_named() {
     let failed = Outcome::Failed(BackendErrorKind::Timeout);
