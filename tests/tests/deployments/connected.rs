@@ -122,6 +122,10 @@ fn one_sentinel_vetoes_until_its_failover_ends(driver: &dyn Driver) {
             scope.spawn(move || take(&*client, &lock(key).wait(600_000)).release())
         });
         wait_until("the callers try again", || waits() > before + 6);
+        // A write with time to spare keeps waiting, and is confirmed once the veto ends.
+        let patient = counter.clone().confirm(CONFIRM).timeout(HANG_TIMEOUT * 2);
+        scope.spawn(move || patient.update(add).expect("a confirmed update"));
+        wait_until("the write", || counter.read().expect("read").is_some_and(|it| it.value == 2));
         assert!(!waiters.iter().any(|waiter| waiter.is_finished()));
         set(leader, "failover-timeout", 1);
     });
@@ -171,6 +175,8 @@ fn doctor_reports_unequal_priorities_and_a_missing_replica() {
     wait_until("the doctor notices", || severity("replica-priority") == Some(Severity::Critical));
     kill_replica(&mut deployment);
     assert_eq!(severity("1 of 2 replicas are connected"), Some(Severity::Warning));
+    deployment.sentinels_mut()[2].kill();
+    assert_eq!(severity("does not tell the state"), None, "a dead sentinel has no veto");
 }
 
 /// Such a sentinel could lead a planned failover, of which the others know nothing at first.
@@ -190,6 +196,8 @@ fn sentinel_that_cannot_be_asked_makes_all_replicas_necessary() {
         assert!(findings.iter().any(|it| it.reason.contains(cause)), "{findings:?}");
     };
     assert_vetoed(one, "knows 3 sentinels", "name each sentinel");
+    let stranger = all[2].replace("redis://", "redis://nobody:wrong@");
+    assert_vetoed([&all[..2], &[stranger]].concat(), "not tell the state", "+sentinel|replicas");
     let deny = ["SETUSER", "default", "-sentinel|replicas"];
     cmd("ACL").arg(&deny).exec(&mut deployment.sentinels()[2].cli()).expect("ACL");
     assert_vetoed(all, "does not tell the state", "+sentinel|replicas");

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use tairlock::{BackendErrorKind, Credentials, Error, LossReason};
+use tairlock::{BackendErrorKind, Confirm, Credentials, Error, LossReason};
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     deployment::Sentinels,
@@ -34,6 +34,7 @@ for_either_driver!(
     open_connections_log_in_again_before_the_token_ends,
     campaign_outlasts_a_late_token,
     ended_login_fails_no_call,
+    rotation_during_two_logins_fails_neither,
     failed_callback_costs_no_lease,
     late_callback_is_no_wrong_password,
     errors_name_the_callback_and_show_no_password,
@@ -191,8 +192,36 @@ fn campaign_outlasts_a_late_token(driver: &dyn Driver) {
 fn ended_login_fails_no_call(driver: &dyn Driver) {
     let file = PasswordFile::new();
     let (_server, proxy, client) = proxied(driver, &file);
-    proxy.once("SET", Fault::Answer(b"-NOAUTH Authentication required.\r\n".to_vec()));
+    let ended = Fault::Answer(b"-NOAUTH Authentication required.\r\n".to_vec());
+    proxy.once("TIME", ended.clone());
+    client.doctor().expect("a report");
+    assert!(proxy.wait_for_close("TIME", HANG_TIMEOUT), "the next call logs in again");
+    proxy.once("SET", ended);
     drop(take(&*client, &LockOptions::new("k").wait(10_000)));
+}
+
+/// The second rejection is of a password that was read before the first one.
+fn rotation_during_two_logins_fails_neither(driver: &dyn Driver) {
+    let file = PasswordFile::new();
+    let (server, proxy, client) = proxied(driver, &file);
+    let guard = take(&*client, &LockOptions::new("k").ttl(600_000));
+    for rule in ["resetpass", ">secret-1"] {
+        change_user(std::slice::from_ref(&server), rule);
+    }
+    proxy.clear();
+    proxy.hold();
+    std::thread::scope(|scope| {
+        // Renewals and waits for replicas each open a connection of their own.
+        scope.spawn(move || guard.extend(HANG_TIMEOUT * 20).expect("a renewal"));
+        scope.spawn(|| {
+            let confirm = Confirm::replicas(1).timeout(Duration::from_millis(1));
+            let refused = client.acquire(&LockOptions::new("l").ttl(600_000).confirm(confirm));
+            assert!(matches!(refused, Err(Error::NotReplicated { .. })), "{:?}", refused.err());
+        });
+        assert!(proxy.wait_for("AUTH app secret-0", 2, HANG_TIMEOUT), "{:?}", proxy.texts());
+        file.write("secret-1");
+        proxy.release();
+    });
 }
 
 fn failed_callback_costs_no_lease(driver: &dyn Driver) {
@@ -253,12 +282,31 @@ fn rotation_during_a_login_costs_one_further_call() {
     assert_eq!(calls.load(Ordering::SeqCst), 2);
 }
 
+#[test]
+fn connection_stays_in_use_while_the_callback_has_no_newer_token() {
+    let (server, calls) = (with_user().start().expect("a server"), Arc::new(AtomicUsize::new(0)));
+    let counted = Arc::clone(&calls);
+    let callback = move |_: &str| match counted.fetch_add(1, Ordering::SeqCst) {
+        0 => Ok(Credentials::new("secret-0").expires_in(Duration::from_millis(100))),
+        _ => Err("the vault is down"),
+    };
+    let builder = tairlock_sync::Client::builder().url(url(&server)).credentials(callback);
+    let client = builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT).build();
+    let client = client.expect("a client");
+    change_user(std::slice::from_ref(&server), "resetpass");
+    wait_until("two attempts to renew the token", || {
+        client.inspect("k").expect("a reply");
+        calls.load(Ordering::SeqCst) > 2
+    });
+}
+
 fn errors_name_the_callback_and_show_no_password(driver: &dyn Driver) {
     let (server, file) = (with_user().start().expect("a server"), PasswordFile::new());
     let check = |expected: &str| {
         let error = file.client(driver, Endpoint::Url(url(&server))).err().expect("no client");
         let text = error.to_string();
         assert!(text.contains(expected) && !text.contains("secret"), "{text}");
+        assert!(!text.contains("URL"), "the callback overrides it: {text}");
         assert_eq!(kind(Err::<(), _>(error)), BackendErrorKind::Auth);
     };
     file.write("secret-1");

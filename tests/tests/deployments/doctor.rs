@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tairlock::{
-    Confirm, Error,
+    Confirm, Error, Key,
     doctor::{Report, Severity},
 };
 use tairlock_tests::{
@@ -190,6 +190,10 @@ fn memory_and_single_nodes_are_examined(driver: &dyn Driver) {
     assert!(memory.close());
     assert!(matches!(memory.doctor(), Err(Error::Closed)));
     let cluster = cluster_of(Server::redis7);
+    let prefix = vec![b'p'; Key::MAX_LEN - 1];
+    let crowded = driver.connect(&Config { prefix, ..Config::patient(cluster.urls().remove(0)) });
+    let text = crowded.expect("a client").doctor().expect_err("no key").to_string();
+    assert!(text.contains("the prefix leaves no room for a key to examine; shorten it"), "{text}");
     // Each node is tried on keys of its own.
     set(&cluster.nodes()[1], "maxmemory", "1");
     for (at, server) in cluster.nodes()[..3].iter().enumerate() {

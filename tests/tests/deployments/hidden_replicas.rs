@@ -4,6 +4,7 @@ use std::{thread, time::Duration};
 
 use tairlock::{Confirm, doctor::Severity};
 use tairlock_tests::{
+    Proxy,
     driver::{Driver, LockOptions},
     proxy::Profile,
     tair_instance::{Architecture, TairInstance},
@@ -60,6 +61,17 @@ fn doctor_counts_hidden_replicas(driver: &dyn Driver) {
         assert!(low.to_string().contains("TAIRLOCK_CONFIRM=2 "), "{low}");
         assert!(right.is_sound() && right.to_string().contains("provider's console"), "{right}");
     }
+    // Without an answer to its `WAIT`, or a connection for it, the doctor advises no number.
+    let endpoint = &instance.shards[0].endpoint;
+    let faults: [fn(&Proxy); 2] = [|it| it.answer("WAIT", b"-ERR new\r\n"), |it| it.refuse(true)];
+    for fault in faults {
+        let client = confirming(driver, instance.url(), Confirm::none());
+        fault(endpoint);
+        let uncounted = client.doctor().expect("a report").to_string();
+        assert!(!uncounted.contains("TAIRLOCK_CONFIRM=2 "), "{uncounted}");
+        endpoint.heal();
+    }
+    assert!(report(Confirm::none()).to_string().contains("TAIRLOCK_CONFIRM=2 "));
     (0..2).for_each(|at| instance.shards[0].servers.link(at).cut());
     let (dead, unset) = (report(ONE), report(Confirm::none()).to_string());
     assert_eq!(dead.worst(), Some(Severity::Critical), "{dead}");

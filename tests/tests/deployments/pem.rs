@@ -6,6 +6,7 @@ use std::{
 };
 
 use redis::{ClientTlsConfig, TlsCertificates};
+use tairlock_core::{client::url_options::UrlOptions, driver::redis::deployment::Environment};
 use tairlock_tests::{HANG_TIMEOUT, Server, server::Certificates};
 
 /// A certificate without extensions, as `openssl x509 -req` of OpenSSL 3.0 issues it.
@@ -71,6 +72,8 @@ fn unusable_pem_is_named_and_not_shown() {
         (0, String::new(), "`root_cert` is not PEM"),
         (0, key.clone(), "`root_cert` has no certificate"),
         (0, without_a_line(ca), "`root_cert` is damaged"),
+        (0, ca[.."-----BEGIN CERT".len()].to_owned(), "`root_cert` is damaged"),
+        (0, ca.replace("CERT", "TRUSTED CERT").replacen("MII", "MIM", 1), "`root_cert` is damaged"),
         (1, without_a_line(cert), "`client_cert` is damaged"),
         (1, format!("{cert}{key}").replace('\n', " "), "`client_cert` has lost its line breaks"),
         (1, VERSION_1.to_owned(), "`client_cert` is not of X.509 version 3"),
@@ -91,6 +94,20 @@ fn unusable_pem_is_named_and_not_shown() {
             "{cause}: {text}"
         );
     }
+}
+
+#[test]
+fn authority_for_an_address_without_tls_is_refused() {
+    let certificates = Certificates::create().expect("certificates");
+    let [(_, ca), ..] = certificates.settings();
+    let read = Environment::read(|name| match &*name {
+        "TAIRLOCK_URL" => Some("redis://localhost".into()),
+        "TAIRLOCK_CA" => Some(ca.clone().into()),
+        _ => None,
+    });
+    let opened = read.expect("variables").target.open(&mut UrlOptions::default());
+    let text = opened.map(drop).expect_err("no TLS").to_string();
+    assert!(text.contains("certificates need TLS; begin the URL with `rediss`"), "{text}");
 }
 
 #[test]

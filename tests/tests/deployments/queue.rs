@@ -19,8 +19,9 @@ use tairlock_tests::{
     HANG_TIMEOUT, Server,
     deployment::Cluster,
     documented::permissions,
-    driver::{Driver, LockOptions, Part, TestClient, TestGuard},
+    driver::{Config, Driver, LockOptions, Part, TestClient, TestGuard},
     exchange::send,
+    proxy::Fault,
     real_time::wait_until,
     test_server::Endpoint,
 };
@@ -258,6 +259,35 @@ fn lost_message_of_a_node_costs_one_refresh(driver: &dyn Driver) {
         assert!(took < HANG_TIMEOUT, "{took:?}");
         assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
     });
+    outlasts_silent_listeners(driver, &cluster, &*holder);
+}
+
+/// Lets a client wait at a node whose tracking connection never opens, and then at one whose channel falls silent.
+fn outlasts_silent_listeners(driver: &dyn Driver, cluster: &Cluster, holder: &dyn TestClient) {
+    // The listener of a client opens with a connection to the first node of its map.
+    let is_unused = |at: &usize| cluster.proxies()[*at].count("CLIENT TRACKING") == 0;
+    let at = (0..2).find(is_unused).expect("only one node is the first");
+    let (lock, proxy) =
+        (LockOptions::new(key_at(cluster, at)).ttl(600_000), &cluster.proxies()[at]);
+    let (_guard, limit) = (take(holder, &lock), Some(Duration::from_millis(200)));
+    let wait_for = |words: &str, config: Config| {
+        let client = driver.connect(&Config { is_lazy: true, ..config }).expect("a client");
+        proxy.clear();
+        wait_until(words, || {
+            let has_sent = proxy.count(words) > 0;
+            let error = client.acquire(&lock.clone().wait(300)).err().expect("it is held");
+            has_sent && error.is_busy()
+        });
+        client
+    };
+    let patient = Config::patient(Endpoint::Cluster(cluster.urls()));
+    proxy.always("CLIENT TRACKING", Fault::Swallow);
+    wait_for("CLIENT TRACKING", Config { response: limit, ..patient.clone() });
+    proxy.heal();
+    // A connection is checked after five connect timeouts of silence.
+    let _idle = wait_for("SSUBSCRIBE", Config { connect: limit, ..patient });
+    proxy.silence("SSUBSCRIBE");
+    assert!(proxy.wait_for_close("SSUBSCRIBE", HANG_TIMEOUT), "{:?}", proxy.texts());
 }
 
 /// Lets `waiter` wait for a key of node 0 that `holder` releases. Each release is noticed by an invalidation.
@@ -287,13 +317,21 @@ fn notices_releases(cluster: &Cluster, holder: &dyn TestClient, waiter: &dyn Tes
 
 /// Redis 6.2 has no sharded channels.
 fn old_cluster_queues_waiters_without_hints(driver: &dyn Driver) {
-    let cluster = cluster_of(Server::redis62);
+    let cluster = Cluster::proxied(Server::redis62).expect("a cluster");
     let [holder, waiter] = [(); 2].map(|()| in_cluster(driver, &cluster));
     notices_releases(&cluster, &*holder, &*waiter);
     let key = key_at(&cluster, 1);
     let guard = take(&*holder, &LockOptions::new(&key).ttl(60_000));
     serve(&cluster, &|| in_cluster(driver, &cluster), &key, || release_now(guard))
         .assert_in_order();
+
+    // Without RESP3, no message could arrive, so the client asks for none.
+    let proxy = &cluster.proxies()[0];
+    proxy.deny("HELLO");
+    drop((holder, waiter));
+    proxy.clear();
+    notices_releases(&cluster, &*in_cluster(driver, &cluster), &*in_cluster(driver, &cluster));
+    assert_eq!(proxy.count("SSUBSCRIBE"), 0);
 }
 
 fn documented_permissions_allow_a_cluster_queue(driver: &dyn Driver) {

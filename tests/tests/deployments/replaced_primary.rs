@@ -3,7 +3,7 @@
 use std::thread;
 
 use tairlock_tests::{
-    Server,
+    Proxy, Server,
     driver::{Driver, LockOptions, OnceOptions, TestClient},
     real_time::wait_until,
     test_server::Endpoint,
@@ -20,6 +20,7 @@ for_either_driver!(
     wait_across_the_end_of_the_period_moves,
     client_that_was_idle_for_the_period_moves,
     probe_that_has_failed_is_repeated,
+    primary_that_cannot_be_compared_confirms_nothing,
     empty_primary_moves_no_client,
     dead_replica_costs_no_connection,
     alternating_endpoint_moves_no_client_back,
@@ -120,6 +121,17 @@ fn probe_that_has_failed_is_repeated(driver: &dyn Driver) {
     wait_until("the client has moved", || {
         client.value(&value("w")).overwrite(b"").is_ok() && moved.read().expect("a read").is_some()
     });
+}
+
+fn primary_that_cannot_be_compared_confirms_nothing(driver: &dyn Driver) {
+    let Relayed { proxy: old, servers } = Relayed::start();
+    let it = Relayed { proxy: Proxy::start(old.addr()).expect("a proxy"), servers };
+    let client = it.client(driver, CONFIRM);
+    promote(driver, &it);
+    it.proxy.retarget(it.servers.replica(0).addr());
+    old.answer("INFO replication", b"-BUSY Redis is busy running a script.\r\n");
+    end_grace_period(it.servers.primary());
+    assert!(refusal(&*client, "k").contains("grace period"));
 }
 
 fn empty_primary_moves_no_client(driver: &dyn Driver) {

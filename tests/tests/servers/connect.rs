@@ -2,7 +2,7 @@
 
 use tairlock::{Error, ReleaseOutcome};
 use tairlock_tests::{
-    Proxy, Server,
+    HANG_TIMEOUT, Proxy, Server,
     driver::{Driver, LockOptions},
 };
 
@@ -74,13 +74,30 @@ fn users_and_passwords_work(driver: &dyn Driver) {
 fn refused_login_or_database_names_its_remedy(driver: &dyn Driver) {
     let server = Server::redis7().user("alice on >w0nder ~* +@all").start().expect("a server");
     for (who, database, remedy) in [
-        (":w0nder@", 0, "the server has no password; remove it"),
+        (":w0nder@", 0, "has no password; remove it from the URL, the password file or the"),
         ("alice:w%30%30nder@", 0, "with each `%` written `%25`"),
         ("", 99, "name a database that the server has"),
     ] {
         let url = format!("redis://{who}127.0.0.1:{}/{database}", server.port());
         let Err(error) = try_client_at(driver, url) else { panic!("connected as {who}") };
         assert!(error.to_string().contains(remedy), "{error}");
+    }
+}
+
+#[test]
+fn setting_that_cannot_apply_names_its_remedy() {
+    let server = Server::redis7().start().expect("a server");
+    let open = |database| redis::Client::open(format!("redis://{}/{database}", server.addr()));
+    let pool = r2d2::Pool::builder().max_size(1).build_unchecked(open(0).expect("a URL"));
+    let login = |_: &str| Ok::<_, std::io::Error>(tairlock::Credentials::new(CANARY));
+    let builder = || tairlock_sync::Client::builder().connect_timeout(HANG_TIMEOUT);
+    for (builder, remedy) in [
+        (builder().redis_client(open(-1).expect("a URL")), "no database -1; name one from 0 up"),
+        (builder().pool(pool).credentials(login), "a pool of the caller's; call `url`"),
+        (builder().url(server.url()).tls_name("db"), "an address with TLS; write `rediss://`"),
+    ] {
+        let text = builder.build().expect_err(remedy).to_string();
+        assert!(text.contains(remedy), "{text}");
     }
 }
 

@@ -30,6 +30,7 @@ for_each_driver!(
     slow_look_up_is_named_and_serves_the_next_attempt,
     slow_look_up_of_a_sentinel_or_a_node_is_named_and_outlasted,
     address_that_goes_down_costs_no_call,
+    name_of_a_sentinel_is_followed_from_no_address_to_a_live_one,
     name_of_the_system_is_looked_up,
 );
 
@@ -151,6 +152,25 @@ fn address_that_goes_down_costs_no_call(driver: &dyn Driver) {
     let confirm = tairlock::Confirm::replicas(1).timeout(Duration::from_millis(1));
     let refused = refusal(&*client, &LockOptions::new("k").confirm(confirm));
     assert!(matches!(refused, tairlock::Error::NotReplicated { .. }), "{refused}");
+}
+
+fn name_of_a_sentinel_is_followed_from_no_address_to_a_live_one(driver: &dyn Driver) {
+    let [primary] = servers();
+    let sentinel = Sentinels::lone(Server::redis7(), &primary).expect("a sentinel");
+    let name = format!("sentinel{}", sentinel.port());
+    let at = Endpoint::Sentinel("main".into(), vec![url_of(&name, Vec::new)]);
+    let text = driver.connect(&Config::patient(at.clone())).err().expect("no address").to_string();
+    assert!(text.contains("has no address") && text.matches(&name).count() == 1, "{text}");
+
+    let closing = TcpLink::to(sentinel.addr()).expect("a link");
+    closing.cut();
+    let addresses = vec![closing.addr(), sentinel.addr()];
+    url_of(&name, move || addresses.clone());
+    assert!(is_granted_by(
+        &*driver.connect(&Config::patient(at)).expect("a client"),
+        &primary,
+        "k"
+    ));
 }
 
 fn name_of_the_system_is_looked_up(driver: &dyn Driver) {

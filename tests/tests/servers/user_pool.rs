@@ -5,7 +5,7 @@ use std::{thread, time::Duration};
 use r2d2::Pool;
 use redis::Commands;
 use tairlock_sync::{Client, ConfigError, Error, ReleaseOutcome};
-use tairlock_tests::{HANG_TIMEOUT, Proxy, Server, real_time::wait_until};
+use tairlock_tests::{HANG_TIMEOUT, Proxy, Server, proxy::Fault, real_time::wait_until};
 
 /// The application keeps its data in database 2, and waits for no reply for long.
 #[derive(Debug)]
@@ -62,6 +62,15 @@ fn connection_left_in_a_transaction_or_a_subscription_is_not_used() {
         let client = Client::builder().pool(pool).connect_timeout(HANG_TIMEOUT).build();
         lock_once(&client.expect("a client"), &server, "k");
     }
+}
+
+#[test]
+fn connection_that_a_proxy_closes_at_a_probe_is_replaced() {
+    let server = server();
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    proxy.always("COMMAND", Fault::LoseRequest);
+    let client = Client::builder().pool(pool(proxy.url(), 1)).connect_timeout(HANG_TIMEOUT).build();
+    lock_once(&client.expect("a client"), &server, "k");
 }
 
 /// Each request takes a connection first, as web handlers do.

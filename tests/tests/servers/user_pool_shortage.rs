@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use r2d2::{Builder, Pool};
-use tairlock_sync::{Client, ClientBuilder, Error};
+use tairlock_sync::{BackendErrorKind, Client, ClientBuilder, Error};
 use tairlock_tests::{HANG_TIMEOUT, Proxy, Server, proxy::Fault, real_time::wait_until};
 
 /// Long enough for a busy machine, and short enough for a test to wait for it.
@@ -190,6 +190,30 @@ fn aged_connection_is_not_kept_after_a_timeout_an_error_or_a_failover() {
             });
         }
     });
+}
+
+#[test]
+fn pool_without_a_connection_names_a_rejected_login_or_its_own_count() {
+    let server = Server::redis7().password("s3cret").start().expect("a server");
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    for (address, kind, cause) in [
+        (server.addr(), BackendErrorKind::Auth, "WRONGPASS"),
+        (
+            silent.local_addr().expect("a port"),
+            BackendErrorKind::Unreachable,
+            "has opened 0 of its 1",
+        ),
+    ] {
+        let manager = redis::Client::open(format!("redis://:wrong@{address}")).expect("a URL");
+        let pool = Pool::builder().max_size(1).test_on_check_out(false).build_unchecked(manager);
+        let client = Client::builder().pool(pool).connect_timeout(Duration::from_millis(100));
+        let client = client.response_timeout(HANG_TIMEOUT).build_lazy().expect("a client");
+        wait_until(cause, || {
+            let error = client.inspect("k").expect_err("no connection");
+            error.to_string().contains(cause)
+                && error.backend_error().is_some_and(|it| it.kind() == kind)
+        });
+    }
 }
 
 /// r2d2 tells each error to one caller only, and then pauses for longer than a call waits.

@@ -220,10 +220,13 @@ fn first_to_accept(addresses: Vec<SocketAddr>, limit: Duration) -> io::Result<So
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "a look-up and a connection block a real thread")]
 mod tests {
-    use std::net::TcpListener;
+    use std::{net::TcpListener, thread};
 
     use super::*;
+
+    const LONG: Duration = Duration::from_secs(86_400);
 
     #[test]
     fn silent_address_delays_the_next_only_by_its_head_start() {
@@ -232,7 +235,35 @@ mod tests {
         // A listener whose backlog is full drops further packets.
         let connect = || TcpStream::connect_timeout(&addresses[0], Duration::from_millis(200)).ok();
         let _backlog: Vec<_> = std::iter::from_fn(connect).collect();
-        let first = first_to_accept(addresses.to_vec(), Duration::from_secs(86_400));
+        let first = first_to_accept(addresses.to_vec(), LONG);
         assert_eq!(first.unwrap(), addresses[1]);
+
+        // Without another address, the silent one is awaited beyond its head start.
+        let late = thread::spawn(move || first_to_accept(vec![addresses[0]], LONG));
+        // No event marks the end of the head start.
+        thread::sleep(HEAD_START);
+        silent.accept().unwrap();
+        assert_eq!(late.join().unwrap().unwrap(), addresses[0]);
+    }
+
+    #[cfg(feature = "test-util")]
+    #[test]
+    fn slow_look_up_leaves_a_blocking_caller_the_last_address() {
+        let address = SocketAddr::from(([127, 0, 0, 1], 1));
+        let name = HostName::new(Address::new("slow.test", 1));
+        let route = || name.route_blocking(Duration::from_millis(2), Timestamp::default());
+        crate::testing::names::set_name("slow.test", move || vec![address]);
+        route().unwrap();
+        crate::testing::names::set_name("slow.test", || {
+            loop {
+                thread::park()
+            }
+        });
+        assert_eq!(route().unwrap().unwrap().address, address);
+    }
+
+    #[test]
+    fn literal_of_a_link_local_address_keeps_its_interface() {
+        assert_eq!(literal("[fe80::1%2]:7".parse().unwrap()), Address::new("fe80::1%2", 7));
     }
 }

@@ -117,6 +117,8 @@ fn part_without_an_effect_is_named_in_a_warning() {
         ("redis://s3cretpw@h:1", "redis://s3cretpw@h:1", "a user name without a password"),
         #[cfg(unix)]
         ("unix:///s?password=s3cretpw", "unix:///s", "`password` (write `?user=…&pass=…`)"),
+        #[cfg(unix)]
+        ("unix://u:s3cretpw@localhost/s", "unix:///s", "the text before `@` (write `?user="),
     ] {
         let (read, shown) = read(url).unwrap();
         assert_eq!(read, place(clean), "{url}");

@@ -194,10 +194,14 @@ mod tests {
         let unreachable = BackendError::new(BackendErrorKind::Unreachable, "gone");
         channels.on_failed(&request, &unreachable, at(0));
         assert_eq!(channels.request(&key(1), &node(1), at(1)), std::slice::from_ref(&request));
-        let old = BackendError::from_server("ERR", "unknown command 'SSUBSCRIBE'");
-        channels.on_failed(&request, &old, at(1));
-        assert_eq!(channels.request(&key(2), &node(2), at(2)), []);
-        assert_eq!(channels.request(&key(2), &node(2), at(1) + REFUSED_PAUSE).len(), 1);
+        for (number, reply, pause) in [
+            (2, "something new", CONFIRMATION_TIMEOUT),
+            (3, "unknown command 'SSUBSCRIBE'", REFUSED_PAUSE),
+        ] {
+            channels.on_failed(&request, &BackendError::from_server("ERR", reply), at(1));
+            assert_eq!(channels.request(&key(number), &node(2), at(0) + pause), [], "{reply}");
+            assert_eq!(channels.request(&key(number), &node(2), at(1) + pause).len(), 1, "{reply}");
+        }
     }
 
     #[test]

@@ -1,16 +1,22 @@
 //! Handshakes that a server refuses for a moment, and callbacks that are slow.
 
-use std::{fs, process::Command, time::Duration};
+use std::{
+    fs,
+    process::Command,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
-use tairlock::BackendErrorKind;
+use tairlock::{BackendErrorKind, Credentials};
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
+    deployment::Sentinels,
     driver::{Config, Driver},
     for_each_driver,
     proxy::Fault,
 };
 
-use super::{connect, error_reply, lock, patient};
+use super::{connect, error_reply, lock, patient, server};
 
 for_each_driver!(
     busy_handshake_is_retried_within_the_wait,
@@ -55,6 +61,27 @@ fn unknown_refusal_is_no_wrong_password_and_shows_none(driver: &dyn Driver) {
         assert_eq!((found.kind(), found.is_ambiguous()), (BackendErrorKind::Server, false));
         assert!(text.contains(shown) && !text.contains("s3cret"), "{text}");
     }
+}
+
+#[test]
+fn hanging_callback_delays_no_reconnect_to_a_sentinel() {
+    let primary = server();
+    let sentinel = Sentinels::lone(Server::redis7().password("s3cret"), &primary);
+    let sentinel = sentinel.expect("a sentinel");
+    let proxy = Proxy::start(sentinel.addr()).expect("a proxy");
+    let has_returned = AtomicBool::new(false);
+    let callback = move |_: &str| {
+        while has_returned.swap(true, Ordering::Relaxed) {
+            std::thread::park();
+        }
+        Ok::<_, std::io::Error>(Credentials::new("s3cret").expires_in(HANG_TIMEOUT * 20))
+    };
+    let builder = tairlock_sync::Client::builder().sentinel("main", [proxy.url()]);
+    let client = builder.sentinel_credentials(callback).connect_timeout(HANG_TIMEOUT).build();
+    // The second login is that of the subscription.
+    assert!(client.is_ok() && proxy.wait_for("AUTH", 2, HANG_TIMEOUT));
+    proxy.cut();
+    assert!(proxy.wait_for("AUTH", 3, HANG_TIMEOUT));
 }
 
 /// A valid token is used at once, whatever the timeouts. A password without a lifetime waits for half a response timeout.

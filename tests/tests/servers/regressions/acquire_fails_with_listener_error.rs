@@ -46,5 +46,10 @@ fn tracking_resumes_after_its_subscriber_was_cut(driver: &dyn Driver) {
     proxy.once("CLIENT TRACKING", Fault::Answer(reply.to_vec()));
     let began = Instant::now();
     request_tracking(&*client_at(driver, proxy.url()), &server, &proxy, 2);
+    // In RESP2, the subscriber first asks for its ID.
+    proxy.deny("HELLO");
+    let client = client_at(driver, proxy.url());
+    proxy.once("CLIENT ID", Fault::Answer(b"+OK\r\n".to_vec()));
+    request_tracking(&*client, &server, &proxy, proxy.count("CLIENT TRACKING") + 1);
     assert!(began.elapsed() < Duration::from_secs(50), "it took the minute that follows a refusal");
 }

@@ -38,4 +38,12 @@ async fn timeout_of_a_lazy_client_names_the_scheme_and_the_setting() {
     let builder = tairlock_sync::Client::builder().url(&url).connect_timeout(TIMEOUT);
     let client = builder.build_lazy().expect("a client");
     assert_both_remedies(&url, client.inspect("k"));
+
+    // The call ends before any attempt to fetch the slot map does.
+    let url = url.replace("rediss", "rediss-cluster");
+    let builder = tairlock::Client::builder().url(&url).connect_timeout(TIMEOUT * 100);
+    let client = builder.response_timeout(TIMEOUT).build_lazy().expect("a client");
+    let error = client.inspect("k").await.expect_err("no slot map");
+    assert!(error.to_string().contains("returned its slot map within"), "{error}");
+    assert_both_remedies::<()>(&url, Err(error));
 }

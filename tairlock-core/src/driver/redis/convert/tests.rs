@@ -32,11 +32,26 @@ fn pipeline_has_every_argument_of_the_batch() {
 }
 
 #[test]
+fn reply_of_resp3_takes_the_form_of_resp2() {
+    let read = |text: &str| reply(redis::parse_redis_value(text.as_bytes()).unwrap());
+    for (newer, older) in [
+        ("#t\r\n", ":1\r\n"),
+        (",1.5\r\n", "$3\r\n1.5\r\n"),
+        ("|1\r\n+key\r\n+value\r\n:7\r\n", ":7\r\n"),
+    ] {
+        assert!(read(newer) == read(older), "{newer}");
+    }
+    let Reply::Error(error) = read("(7\r\n") else { panic!("no command returns a big number") };
+    assert_eq!((error.kind(), error.is_ambiguous()), (UnexpectedReply, true));
+}
+
+#[test]
 fn only_an_error_reply_shows_that_nothing_ran() {
     for (error, kind, is_ambiguous, text) in [
         (io_error(io::ErrorKind::TimedOut), Timeout, true, "two lines"),
         (io_error(io::ErrorKind::BrokenPipe), Unreachable, true, "two lines"),
         (of_kind(ErrorKind::Parse), UnexpectedReply, true, &not_redis(Unreachable).to_string()),
+        (of_kind(ErrorKind::Client), UnexpectedReply, true, "a description - Client"),
         (rejected("LOADING the data"), NotReady, false, "LOADING the data"),
     ] {
         let error = command_error(&error);
@@ -47,9 +62,11 @@ fn only_an_error_reply_shows_that_nothing_ran() {
 
 #[test]
 fn connect_error_names_the_address_and_the_cause() {
+    const REJECTED: &str = "the server rejected the user name or the password; correct the \
+                            password file if one is set, otherwise the URL";
     for (error, kind, cause) in [
         (io_error(io::ErrorKind::TimedOut), Unreachable, "two lines"),
-        (of_kind(ErrorKind::AuthenticationFailed), Auth, "the server rejected the user name"),
+        (of_kind(ErrorKind::AuthenticationFailed), Auth, REJECTED),
         (of_kind(ErrorKind::InvalidClientConfig), Config, "a description"),
         (of_kind(ErrorKind::Parse), Unreachable, &not_redis(Unreachable).to_string()),
         (rejected("LOADING the data"), NotReady, "LOADING the data"),

@@ -165,6 +165,14 @@ fn variables_choose_the_deployment() {
         (&[("URL", "redis://a redis-cluster://:s3c@b")], "several URLs"),
         (&[two, ("QUORUM", "1"), ("CLUSTER", "1")], "exclude each other"),
         (&[("URL", "redis-cluster://a"), ("QUORUM", "1")], "names a whole deployment"),
+        (&[("URL", "redis-sentinel://a#m"), ("CLUSTER", "1")], "remove TAIRLOCK_CLUSTER"),
+        #[cfg(feature = "rustls")]
+        (&[one, ("CA", "Cargo.toml")], "TAIRLOCK_CA Cargo.toml is not PEM"),
+        #[cfg(feature = "rustls")]
+        (
+            &[one, ("CERT", "Cargo.toml"), ("CERT_KEY", "src/lib.rs")],
+            "TAIRLOCK_CERT Cargo.toml is not PEM",
+        ),
         (&[one, ("CERT", "file")], "only one of TAIRLOCK_CERT and TAIRLOCK_CERT_KEY"),
         (&[one, ("TIMEOUT", "5 s3c")], "TAIRLOCK_TIMEOUT is not a time"),
         (&[one, ("TTL", "long")], "TAIRLOCK_TTL is not a time"),
@@ -179,6 +187,9 @@ fn variables_choose_the_deployment() {
         let text = target(variables);
         assert!(text.contains(expected), "{variables:?}: {text}");
     }
+    let flags = TargetSettings { naming: Naming::Flags, ..environment(&[]).unwrap().target };
+    let text = describe(|options| flags.open(options));
+    assert!(text.ends_with("no server was set; pass --url, or set TAIRLOCK_URL"), "{text}");
     for (typed, seconds) in
         [("130", Some(130)), ("\"130s\"\r", Some(130)), ("1h", Some(3_600)), ("''", None)]
     {
@@ -252,6 +263,7 @@ fn padding_of_every_variable_is_named_without_its_value() {
             ("\"s3c\"\r", "quotes"),
             ("''", "quotes"),
             ("s3c\r", "a carriage return"),
+            ("\u{feff}s3c", "a byte order mark"),
             (" s3c", "white space"),
         ] {
             let [warning] = &warnings(value)[..] else { panic!("{name}: {value:?}") };
