@@ -8,7 +8,7 @@ use tairlock_tests::{
     server::{Certificates, Server},
 };
 
-use crate::fixtures::{Cli, TAIRLOCK};
+use crate::fixtures::{Cli, TAIRLOCK, server};
 
 #[test]
 fn typed_address_names_the_same_lock() {
@@ -111,14 +111,20 @@ fn listing_ignores_a_stray_sentinel() {
         Server::redis7().sentinel().config(monitor).start().expect("a sentinel")
     });
     let _holder = Cli::new(&primary.url()).hold(&["job", "--ttl", "10m", "--timeout", "30s"]);
-    let hosts = sentinels.each_ref().map(|sentinel| sentinel.addr().to_string()).join(",");
-    let listed = Cli::new(&format!("redis-sentinel://{hosts}#main")).output(&["ls", "--json"]);
+    let proxies = sentinels.each_ref().map(|it| Proxy::start(it.addr()).expect("a proxy"));
+    let hosts = proxies.each_ref().map(|proxy| proxy.addr().to_string()).join(",");
+    let cli = Cli::new(&format!("redis-sentinel://{hosts}#main"));
+    let listed = cli.output(&["ls", "--json"]);
     assert_eq!(listed.json().iter().map(|lock| &lock["key"]).collect::<Vec<_>>(), ["job"]);
+    // Only the connection of the scan begins with a `PING`, so it alone misses the deciding vote.
+    proxies[2].always("PING", Fault::LoseRequest);
+    let tied = cli.output(&["ls"]);
+    assert!(tied.code == Some(125) && tied.stderr.contains("the sentinels disagree"), "{tied:?}");
 }
 
 #[test]
 fn quoted_prefix_is_reported_and_keeps_its_bytes() {
-    let (server, cli) = crate::fixtures::server();
+    let (server, cli) = server();
     let mut command = Command::new(TAIRLOCK);
     command.args(["run", "job", "--once", "true"]);
     let ran = cli

@@ -175,8 +175,11 @@ fn command_that_never_started_leaves_no_unknown_outcome() {
         assert_next_call_runs(&cli);
     }
     // `run` needs the first call to start the watchdog, which needs the second one.
-    for call in [libc::SYS_sendmsg, libc::SYS_recvmsg] {
-        let ended = output_without(&cli, call, libc::EPERM, &["run", "job", "--once", "echo"]);
+    // The third one tells the launcher that its watchdog is gone.
+    for (call, errno) in
+        [(libc::SYS_sendmsg, libc::EPERM), (libc::SYS_recvmsg, libc::EPERM), (libc::SYS_getppid, 0)]
+    {
+        let ended = output_without(&cli, call, errno, &["run", "job", "--once", "echo"]);
         assert_eq!((ended.code, &*ended.stdout), (Some(125), ""), "{ended:?}");
         assert_next_call_runs(&cli);
     }

@@ -57,6 +57,8 @@ fn operator_finds_who_blocks_whom_and_frees_exactly_that_holder() {
     );
     assert_eq!(fields(&uploads["queue"], ["label", "permits"]), json!([["photos", 2]]));
     assert!(listed[1]["queue"][0]["waited_ms"].as_u64() > Some(0), "{listed}");
+    let line = cli.start(&["watch", "uploads", "--timeout", "30s"]).line();
+    assert!(line.contains("small (1 permit), 3 of 3 in use, 1 waiting: photos"), "{line}");
 
     let release =
         |key, holder| cli.output(&["release", "--force", "-y", key, "--holder", holder]).stdout;
@@ -115,13 +117,17 @@ fn every_reader_is_shown_and_named_at_its_release() {
 }
 
 #[test]
-fn leader_is_shown_with_its_payload() {
+fn leader_is_shown_with_its_payload_and_a_client_without_a_label_as_such() {
     let (server, cli) = server();
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let _leading = runtime.block_on(async {
-        let client = tairlock::Client::connect(server.url()).await.expect("a client");
-        client.election("scheduler").payload("10.0.0.7:80").campaign().await.expect("no rival")
+    let _held = runtime.block_on(async {
+        let builder = tairlock::Client::builder().url(server.url()).label(None);
+        let client = builder.build().await.expect("a client");
+        let leading = client.election("scheduler").payload("10.0.0.7:80").campaign().await;
+        (leading.expect("no rival"), client.lock("job").acquire().await.expect("it is free"))
     });
+    let released = cli.output(&["release", "-fy", "job"]).stdout;
+    assert_eq!(released, "job: released, was held by a client without a label\n");
     let leader = inspect(&cli, "scheduler");
     assert_eq!(json!([leader["kind"], leader["holder"]]), json!(["leader", "payload=10.0.0.7:80"]));
     assert_eq!(fields(&leader["holders"], ["label", "payload"]), json!([[null, "10.0.0.7:80"]]));
@@ -223,4 +229,7 @@ fn quorum_in_an_outage_is_listed_but_no_minority_shows_a_free_lock() {
     servers[2].kill();
     let watch = cli.output(&["watch", "job", "--until-free"]);
     assert!(watch.code == Some(125) && watch.stderr.contains("most servers"), "{watch:?}");
+    servers[0].kill();
+    let none = cli.output(&["ls"]);
+    assert!(none.code == Some(125) && none.stderr.contains("no server of the quorum"), "{none:?}");
 }

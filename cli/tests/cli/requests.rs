@@ -1,7 +1,8 @@
 //! Unfinished idempotent requests, as an operator finds and settles them.
 
 use serde_json::{Value, json};
-use tairlock_tests::server::Server;
+use tairlock_tests::{HANG_TIMEOUT, server::Server};
+use tairlock_tower::idempotency::{Admission, Fingerprint, Idempotency};
 
 use crate::fixtures::{Cli, server};
 
@@ -29,6 +30,8 @@ fn unfinished_requests_are_listed_and_found_by_scope_and_key() {
         store(&server, &format!("shop:{key}"), "begun");
     }
     store(&server, "shop:idempotency:done", "not-kept");
+    // A value of the program that only looks like a record.
+    store(&server, "shop:payment:1", "begun");
     // A lock and a value of the program, under keys that look like those of records.
     let _lock = cli.hold(&["shop:idempotency:lock"]);
     let value = ["shop:idempotency:value", "version", "1", "value", "7"];
@@ -41,6 +44,7 @@ fn unfinished_requests_are_listed_and_found_by_scope_and_key() {
     assert_eq!(states(&["ls", "--unknown", "payment:*"]), json!([]));
     assert_eq!(states(&["inspect", "--scope", "a:b", "k"]), json!([scoped]));
     assert_eq!(states(&["inspect", "idempotency:plain"]), json!([plain]));
+    assert_eq!(states(&["inspect", "idempotency:none"]), json!([["idempotency:none", null]]));
     assert_eq!(
         states(&["inspect", "--request", "old", "done", "k"]),
         json!([old, ["idempotency:done", "done"], ["idempotency:k", null]])
@@ -84,6 +88,31 @@ fn only_an_unfinished_request_is_settled() {
     assert_eq!([&forgotten[0]["forgotten"], &forgotten[1]["forgotten"]], [false, true]);
     let left = states(&cli, &["inspect", "--scope", "ada", "paid", "unpaid"]);
     assert_eq!(left, json!([["idempotency:ada:paid", "done"], ["idempotency:ada:unpaid", null]]));
+}
+
+#[test]
+fn request_that_runs_or_is_settled_during_the_wait_is_left_alone() {
+    let (server, cli) = server();
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let _running = runtime.block_on(async {
+        let builder = tairlock::Client::builder().url(server.url()).connect_timeout(HANG_TIMEOUT);
+        let client = builder.response_timeout(HANG_TIMEOUT).build().await.expect("a client");
+        let fingerprint = Fingerprint::new("POST", "/", None, b"");
+        let admitted = Idempotency::new(client).admit("idempotency:a".into(), fingerprint).await;
+        let Ok(Admission::Execute(execution)) = admitted else { panic!("the request is new") };
+        execution.begin_or_abandon().await.expect("it is begun")
+    });
+    let busy = cli.output(&["forget", "idempotency:a"]);
+    assert!(busy.code == Some(124) && busy.stderr.contains("is in progress"), "{busy:?}");
+    assert_eq!(states(&cli, &["inspect", "idempotency:a"]), json!([["idempotency:a", "running"]]));
+
+    store(&server, "idempotency:b", "begun");
+    let retry = cli.hold(&["idempotency:b:lock"]);
+    let forget = cli.start(&["forget", "idempotency:b", "--wait", "1h", "--timeout", "30s"]);
+    cli.await_waiter("idempotency:b:lock");
+    redis::cmd("DEL").arg("idempotency:b").exec(&mut server.cli()).expect("DEL");
+    retry.terminate();
+    assert_eq!(forget.line(), "idempotency:b: not forgotten, has no record");
 }
 
 /// Without the service's prefix, the payments were listed and the requests were not.
@@ -138,4 +167,6 @@ fn stored_responses_stay_on_the_server() {
     assert_eq!(states(&cli, &["ls", "--unknown"]), json!([]));
     let info: redis::InfoDict = redis::cmd("INFO").query(&mut server.cli()).expect("INFO");
     assert!(info.get::<usize>("total_net_output_bytes").expect("a count") < body.len());
+    let shown = cli.output(&["inspect", "idempotency:k"]).stdout;
+    assert!(shown.contains(&format!("result: {}… (100000 bytes)\n", &body[..200])), "{shown}");
 }

@@ -68,10 +68,14 @@ fn watch_redraws_its_lines_in_a_terminal() {
     let run = ["run", "job", "--", "sh", "-c", "echo ready; exec sleep 600"];
     let holder = cli.start(&run);
     assert_eq!(holder.line(), "ready");
-    let url = server.url();
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let url = proxy.url();
     let mut terminal =
         Terminal::start(&format!("{TAIRLOCK} --url {url} watch job --until-free --interval 20ms"));
     while !terminal.wait_for("").starts_with("job ") {}
+    proxy.answer("", b"-LOADING wait\r\n");
+    while !terminal.wait_for("").starts_with("unknown: ") {}
+    proxy.heal();
     holder.terminate();
     let rest: String = terminal.lines().collect();
     let (_, last) = rest.rsplit_once("\u{1b}[J").expect("the display is drawn again");
@@ -225,6 +229,15 @@ fn watch_goes_up_as_many_rows_as_it_has_drawn() {
     holder.terminate();
     terminal.lines().for_each(drop);
     assert!(terminal.process.wait().expect("its end").success());
+}
+
+/// The cursor cannot return to a row that has left the screen.
+#[test]
+fn watch_cuts_what_the_terminal_has_no_room_for() {
+    let (_server, cli) = server();
+    let watch = format!("{TAIRLOCK} --timeout 30 watch job --until-free 2> /dev/null");
+    let shown = cli.output_of(&mut in_terminal(&format!("stty cols 10 rows 4; {watch}"))).stdout;
+    assert_eq!(shown.lines().position(|row| row == "…"), Some(2), "{shown:?}");
 }
 
 /// Between two questions, a renewal would restore the key on the first server.

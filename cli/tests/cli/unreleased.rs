@@ -37,6 +37,16 @@ fn lock_that_an_outage_leaves_behind_is_reported_without_the_wait_for_records() 
 }
 
 #[test]
+fn release_that_the_server_refuses_is_reported_and_changes_no_exit_code() {
+    let (server, cli) = server();
+    let job = start(&cli, "job", &["--timeout", "30s"]);
+    let forbid = ["SETUSER", "default", "resetkeys"];
+    redis::cmd("ACL").arg(&forbid).exec(&mut server.cli()).expect("ACL");
+    let printed = end(job);
+    assert!(printed.contains("NOPERM"), "{printed}");
+}
+
+#[test]
 fn release_that_succeeds_at_a_later_attempt_is_not_reported() {
     let (server, direct) = server();
     for fault in [Fault::LoseRequest, Fault::SwallowAndCut] {
