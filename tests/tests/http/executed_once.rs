@@ -2,11 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
+use axum::{Router, body::Body};
+use futures_util::{FutureExt as _, future::join_all};
 use http_body_util::BodyExt as _;
 use tairlock::Client;
+use tairlock_axum::IdempotencyLayer;
 use tairlock_tests::Proxy;
 use tairlock_tower::{Idempotency, OnIncomplete, RejectionHandler};
+use tower::ServiceExt as _;
 
 use crate::{
     fixtures::Probe,
@@ -130,6 +133,24 @@ async fn endless_stream_is_sent_and_holds_nothing() {
         with_timeout(probe.idempotency.close()).await;
         assert!(probe.is_unlocked("idempotency:%_:a:lock").await);
         assert_eq!(probe.starts(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_body_is_stored_if_it_has_a_length_or_ends_within_the_stream_wait() {
+    for (has_length, wait, again) in [(true, 1, 200), (false, 1, 409), (false, 3, 200)] {
+        let respond = async move || {
+            let end = tokio::time::sleep(Duration::from_secs(2)).map(|()| None);
+            let body = Body::new(Body::from("receipt").with_trailers(end));
+            if has_length { body } else { Body::from_stream(body.into_data_stream()) }
+        };
+        let idempotency = Idempotency::new(Client::in_memory());
+        let layer = IdempotencyLayer::new(idempotency.stream_wait(Duration::from_secs(wait)));
+        let app = Router::new().fallback(respond).layer(layer);
+        for status in [200, again] {
+            let response = app.clone().oneshot(request("POST", "/", &KEY, "")).await.unwrap();
+            assert_eq!(response.status(), status, "{has_length}, {wait} s");
+        }
     }
 }
 

@@ -59,7 +59,12 @@ async fn overtaken_execution_is_rejected() {
     let first = begin(&slow).await;
     // As if the process had been paused beyond its lease, and had not looked at the clock since.
     command(&server, &["DEL", &format!("{KEY}:lock")]);
+    let paused = process(&server, OnIncomplete::Rerun).await;
+    let Ok(Admission::Execute(mut admitted)) = admit(&paused).await else { panic!("no execution") };
+    command(&server, &["DEL", &format!("{KEY}:lock")]);
     let second = begin(&quick).await;
+    let unbegun = with_timeout(admitted.begin()).await;
+    assert!(matches!(unbegun, Err(Rejection::InFlight { .. })), "{unbegun:?}");
     complete(second, b"receipt").await.expect("recorded");
     let late = complete(first, b"other").await;
     assert!(matches!(late, Err(Rejection::Overtaken { .. })), "{late:?}");

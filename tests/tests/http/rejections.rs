@@ -167,6 +167,17 @@ fn problem_groups_similar_errors_under_one_kind() {
     }
 }
 
+/// A reporter that also prints the sources of an error must not repeat the text.
+#[test]
+fn rejection_as_an_error_has_the_text_for_logs_and_no_source() {
+    let by_axum = tairlock_axum::LockRejection::from(of_kind("unavailable"));
+    let by_actix = tairlock_actix::LockRejection::from(by_axum.rejection().clone());
+    for error in [&by_axum as &dyn std::error::Error, &by_actix] {
+        assert_eq!(error.to_string(), of_kind("unavailable").to_string());
+        assert!(error.source().is_none(), "{error:?}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn custom_rejection_handler_is_used_everywhere() {
     let handler = RejectionHandler::new(|rejection| {

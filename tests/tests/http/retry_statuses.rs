@@ -82,6 +82,18 @@ async fn request_in_flight_and_one_that_may_run_again_invite_a_retry() {
     }
 }
 
+/// A retry would only get the stored response again.
+#[tokio::test(flavor = "multi_thread")]
+async fn rejection_that_counts_as_completed_keeps_its_status() {
+    for framework in FRAMEWORKS {
+        let probe = probe(|it| it.retry_statuses(true).outcome(|_| RequestOutcome::Completed));
+        let service = framework.serve(&probe).await;
+        for expected in ["409 conflict", "409 conflict replayed"] {
+            assert_eq!(send(&service, "/once", "conflict").await, expected, "{framework:?}");
+        }
+    }
+}
+
 #[test]
 fn own_rejections_keep_a_chosen_status_and_a_chosen_body() {
     let idempotency = Idempotency::new(Client::in_memory()).retry_statuses(true);

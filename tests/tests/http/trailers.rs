@@ -1,6 +1,6 @@
 //! Tests of trailers: the layers pass those of a request on, and read a gRPC status in those of a response.
 
-use std::future::ready;
+use std::{convert::Infallible, future::ready};
 
 use axum::{
     Router,
@@ -9,7 +9,10 @@ use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, request::Parts},
     routing::post,
 };
-use http_body_util::{BodyExt as _, Full};
+use bytes::Bytes;
+use futures_util::stream;
+use http_body_util::{BodyExt as _, Full, StreamBody};
+use hyper::body::Frame;
 use tairlock::Client;
 use tairlock_axum::{Idempotency, IdempotencyLayer, LockLayer};
 use tower::ServiceExt as _;
@@ -45,8 +48,11 @@ async fn grpc_error_in_trailers_is_not_replayed() {
     for (code, second) in [("0", 200), ("3", 200), ("14", 409), ("5", 409)] {
         let respond = async move || {
             let status = (HeaderName::from_static("grpc-status"), HeaderValue::from_static(code));
-            let trailers = ready(Some(Ok(HeaderMap::from_iter([status]))));
-            Body::new(Full::<bytes::Bytes>::from("message").with_trailers(trailers))
+            // The status counts although other trailers come before it.
+            let trailers = [(DIGEST, HeaderValue::from_static("7f")), status]
+                .map(|trailer| Frame::trailers(HeaderMap::from_iter([trailer])));
+            let frames = [Frame::data(Bytes::from("message"))].into_iter().chain(trailers);
+            Body::new(StreamBody::new(stream::iter(frames.map(Ok::<_, Infallible>))))
         };
         let once = IdempotencyLayer::new(Idempotency::new(Client::in_memory()));
         let app: Router = Router::new().route("/", post(respond).layer(once));

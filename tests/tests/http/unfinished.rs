@@ -1,19 +1,28 @@
 //! Tests of unfinished requests: what leaves one, and how code finds, settles or repeats it.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use actix_web::{
+    App,
+    rt::System,
+    test::{TestRequest, init_service, try_call_service},
+    web,
+};
+use axum::{Router, body::Body, http::Request};
+use futures_util::future::LocalBoxFuture;
 use tairlock::{Client, Codec, Error, testing::TestStore};
 use tairlock_tests::LONG_TIMEOUT;
 use tairlock_tower::{
     Idempotency, OnIncomplete, RejectionHandler, RequestOutcome,
     idempotency::{RequestRun, RequestStatus, StoredResponse},
 };
+use tower::ServiceExt as _;
 
 use crate::{
     fixtures::Probe,
     http_client::post,
     retry_statuses::{probe, send},
-    services::FRAMEWORKS,
+    services::{FRAMEWORKS, Framework},
     with_timeout,
 };
 
@@ -59,6 +68,8 @@ async fn only_the_examined_run_is_settled() {
         assert_eq!(send("fail").await.kind_or_body(), "unfinished");
 
         let second = unknown(&probe, Some("ada:eu"), "a:1").await;
+        assert_ne!(second, first);
+        assert_eq!(second, unknown(&probe, Some("ada:eu"), "a:1").await);
         let mut framed = receipt();
         framed.push("Content-Length", b"1");
         for wrong in [StoredResponse::new(99, "".into()), framed] {
@@ -76,6 +87,47 @@ async fn only_the_examined_run_is_settled() {
             (201, "receipt", Some("/things/7"))
         );
         assert_eq!((send("other").await.status, probe.starts()), (422, 2));
+    }
+}
+
+/// Ends the runtime of a request while its handler runs, and returns what `call` then yields.
+fn outlive_runtime(probe: &Probe, mut call: LocalBoxFuture<'_, u16>) -> u16 {
+    System::new().block_on(async {
+        tokio::select! {
+            status = &mut call => panic!("{status} before the handler has ended"),
+            () = with_timeout(probe.started()) => {}
+        }
+    });
+    System::new().block_on(with_timeout(call))
+}
+
+#[test]
+fn request_whose_runtime_ends_gets_503_and_stays_unfinished() {
+    for framework in FRAMEWORKS {
+        let probe = Probe::new(Client::in_memory());
+        probe.close_gate();
+        let (idempotency, shared) = (probe.idempotency.clone(), Arc::clone(&probe));
+        let handler = move || {
+            let probe = Arc::clone(&shared);
+            async move { probe.run_handler().await.to_string() }
+        };
+        let call = async {
+            if framework == Framework::Axum {
+                let layer = tairlock_axum::IdempotencyLayer::new(idempotency);
+                let request = Request::post("/").header("idempotency-key", "k").body(Body::empty());
+                let app = Router::new().fallback(handler).layer(layer);
+                return app.oneshot(request.unwrap()).await.unwrap().status().as_u16();
+            }
+            let middleware = tairlock_actix::IdempotencyMiddleware::new(idempotency);
+            let app = App::new().default_service(web::to(handler)).wrap(middleware);
+            let request = TestRequest::post().insert_header(("idempotency-key", "k")).to_request();
+            let failed = try_call_service(&init_service(app).await, request).await;
+            failed.expect_err("no response").error_response().status().as_u16()
+        };
+        assert_eq!(outlive_runtime(&probe, Box::pin(call)), 503, "{framework:?}");
+        let status = System::new().block_on(probe.idempotency.status(None, "k")).unwrap();
+        let is_begun = matches!(status, RequestStatus::Running | RequestStatus::Unknown { .. });
+        assert!(is_begun, "{framework:?}: {status:?}");
     }
 }
 
@@ -137,6 +189,7 @@ async fn listed_requests_are_settled_without_their_keys() {
         let names: Vec<_> = listed.iter().map(|it| (it.scope(), it.key())).collect();
         assert_eq!(names, [(None, "a:%"), (Some("ada:eu"), "lock")]);
         assert_eq!(listed[0].run().holder(), Some("web-1"));
+        assert!(listed[0].age().is_some_and(|age| age < Duration::from_secs(3_600)));
         assert!(listed[0].remaining() > Some(Duration::from_secs(23 * 3_600)));
 
         assert!(listed[0].forget().await.unwrap() && listed[1].resolve(receipt()).await.unwrap());
