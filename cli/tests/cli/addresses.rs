@@ -69,6 +69,23 @@ fn proxy_that_lacks_a_command_is_named() {
 }
 
 #[test]
+fn refused_command_is_reported_and_ends_only_what_depends_on_it() {
+    let (server, direct) = server();
+    let _holder = direct.hold(&["job", "--ttl", "10m"]);
+    let reads = ["EVAL", "EVALSHA"];
+    for (refused, reply, line, code, text) in [
+        (&reads[..], "-LOADING wait", "ls --json", 125, "LOADING"),
+        (&reads, "-ERR odd", "ls --json", 0, "odd"),
+        (&["GETRANGE"], "-ERR odd", "bench --time 1ms", 125, "no server serves the key"),
+    ] {
+        let proxy = Proxy::start(server.addr()).expect("a proxy");
+        refused.iter().for_each(|name| proxy.answer(name, format!("{reply}\r\n").as_bytes()));
+        let ended = Cli::new(&proxy.url()).output(&line.split(' ').collect::<Vec<_>>());
+        assert!(ended.code == Some(code) && ended.stderr.contains(text), "{line}: {ended:?}");
+    }
+}
+
+#[test]
 fn self_signed_certificate_has_a_remedy_that_works() {
     let certificates = Certificates::self_signed().expect("certificates");
     let server = Server::redis7().tls(&certificates).start().expect("a server");
