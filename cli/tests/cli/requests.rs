@@ -108,11 +108,12 @@ fn request_that_runs_or_is_settled_during_the_wait_is_left_alone() {
 
     store(&server, "idempotency:b", "begun");
     let retry = cli.hold(&["idempotency:b:lock"]);
-    let forget = cli.start(&["forget", "idempotency:b", "--wait", "1h", "--timeout", "30s"]);
+    let mut forget = cli.start(&["forget", "idempotency:b", "--wait", "1h", "--timeout", "30s"]);
     cli.await_waiter("idempotency:b:lock");
     redis::cmd("DEL").arg("idempotency:b").exec(&mut server.cli()).expect("DEL");
     retry.terminate();
     assert_eq!(forget.line(), "idempotency:b: not forgotten, has no record");
+    assert!(forget.exited_successfully());
 }
 
 /// Without the service's prefix, the payments were listed and the requests were not.
