@@ -5,6 +5,7 @@ use std::process::Command;
 use tairlock_tests::{
     Proxy,
     proxy::Fault,
+    real_time::wait_until,
     server::{Certificates, Server},
 };
 
@@ -66,6 +67,15 @@ fn proxy_that_lacks_a_command_is_named() {
     let failed = Cli::new(&proxy.url()).output(&["ls", "--timeout", "30s"]);
     assert!(failed.stderr.contains("does not reply to SCAN"), "{failed:?}");
     assert!(failed.stderr.contains("name a server behind it"), "{failed:?}");
+
+    // Silence is no sign of a proxy. A busy machine may time out before the scan.
+    proxy.heal();
+    proxy.always("SCAN", Fault::Swallow);
+    wait_until("a scan that times out", || {
+        let error = Cli::new(&proxy.url()).output(&["ls", "--timeout", "300ms"]).stderr;
+        assert!(!error.contains("behind it"), "{error}");
+        error.contains("does not reply to SCAN")
+    });
 }
 
 #[test]

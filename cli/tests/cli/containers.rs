@@ -3,7 +3,7 @@
 use std::{env::consts::ARCH, fs, process::Command, thread};
 
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
-use tairlock_tests::program::Program;
+use tairlock_tests::{program::Program, real_time::wait_until};
 
 use crate::fixtures::{Cli, Output, TAIRLOCK, server};
 
@@ -163,6 +163,40 @@ fn command_inherits_only_the_descriptors_of_its_caller() {
     };
     assert!(list("").contains("7\n"));
     assert_eq!(list("\"$0\" --timeout 30 run job --"), list(""));
+}
+
+/// The dynamic loader of each process waits at the pipe in `LD_PRELOAD` until the test closes it.
+#[test]
+fn watchdog_that_hangs_beyond_the_lease_starts_no_command() {
+    let is_in = |state: &str, id: &str| {
+        fs::read_to_string(format!("/proc/{id}/stat")).is_ok_and(|it| it.contains(state))
+    };
+    for wakes_up in [true, false] {
+        let (mut server, cli) = server();
+        let folder = tempfile::tempdir().expect("a folder");
+        let pipe = format!("{}/pipe", folder.path().display());
+        assert!(Command::new("mkfifo").arg(&pipe).status().expect("mkfifo").success());
+        let held = Cli::new(&server.url()).with("LD_PRELOAD", &pipe);
+        let mut run = held.start(&["run", "job", "--ttl", "3s", "--wait", "1h", "echo", "ran"]);
+        let id = run.id().to_string();
+        drop(fs::File::create(&pipe).expect("the start of `run`"));
+        let children = || fs::read_to_string(format!("/proc/{id}/task/{id}/children"));
+        wait_until("a watchdog", || children().is_ok_and(|it| !it.is_empty()));
+        let gate = fs::File::create(&pipe).expect("the start of the watchdog");
+        fs::remove_file(&pipe).expect("no further process waits");
+        if wakes_up {
+            wait_until("`run` has sent its deadlines", || is_in(") S ", &id));
+            run.pause();
+            assert_eq!(cli.output(&["run", "job", "--wait", "1h", "true"]).code, Some(0));
+            drop(gate);
+            let watchdog = children().expect("its child");
+            wait_until("the watchdog ends", || is_in(") Z ", watchdog.trim()));
+            run.resume();
+        } else {
+            server.kill();
+        }
+        assert_eq!((run.exit_code(), run.next_line()), (Some(123), None), "{wakes_up}");
+    }
 }
 
 /// The next call exited with 122 in each of these cases.
