@@ -107,7 +107,7 @@ fn request_that_runs_or_is_settled_during_the_wait_is_left_alone() {
     assert_eq!(states(&cli, &["inspect", "idempotency:a"]), json!([["idempotency:a", "running"]]));
 
     store(&server, "idempotency:b", "begun");
-    let retry = cli.hold(&["idempotency:b:lock"]);
+    let retry = cli.hold(&["idempotency:b:lock", "--timeout", "30s"]);
     let mut forget = cli.start(&["forget", "idempotency:b", "--wait", "1h", "--timeout", "30s"]);
     cli.await_waiter("idempotency:b:lock");
     redis::cmd("DEL").arg("idempotency:b").exec(&mut server.cli()).expect("DEL");
