@@ -148,6 +148,15 @@ fn grant_that_a_shutdown_overtakes_is_released_despite_min_hold() {
     assert!(matches!(step, Step::Send { op: Op::Release { .. }, .. }), "{step:?}");
 }
 
+/// For a larger block, glibc first merges all small free ones.
+#[test]
+fn future_of_a_release_has_at_most_1000_bytes() {
+    let client = client(|_| Ok(Response::Granted));
+    let guard = at_once(acquire(&client, &LockOptions::new(key()))).unwrap();
+    let size = size_of_val(&*guard.releasing());
+    assert!(size <= 1_000, "{size} bytes");
+}
+
 #[test]
 fn health_check_fails_without_a_grant_or_without_time() {
     let slow = |_: &Op| {
