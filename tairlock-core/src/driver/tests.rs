@@ -177,7 +177,8 @@ fn health_check_fails_without_a_grant_or_without_time() {
 fn primary_that_cannot_be_examined_is_a_finding_or_an_error() {
     let client = client(|op| panic!("{op:?}"));
     let report = at_once(doctor(&client)).unwrap();
-    let names_it = report.findings.iter().any(|it| it.reason.starts_with("a:1: the primary does"));
+    let names_it =
+        report.findings.iter().any(|it| it.reason.starts_with("a:1: the primary refuses"));
     assert!(names_it && !report.is_sound(), "{report}");
     let error = at_once(doctor_reports(&client)).unwrap_err();
     assert!(matches!(error, Error::Backend { operation: Operation::Diagnose, .. }), "{error:?}");

@@ -242,7 +242,8 @@ mod tests {
         let late = thread::spawn(move || first_to_accept(vec![addresses[0]], LONG));
         // No event marks the end of the head start.
         thread::sleep(HEAD_START);
-        silent.accept().unwrap();
+        // The attempt of the first search still waits for a place too.
+        assert_eq!(silent.incoming().take(2).flatten().count(), 2);
         assert_eq!(late.join().unwrap().unwrap(), addresses[0]);
     }
 

@@ -47,7 +47,11 @@ fn test_that_stands_still_fails_with_its_cause() {
         assert!(text.contains(expected), "{text}");
     }
     std::thread::scope(|scope| {
-        scope.spawn(|| fails_with("`k` for 10s", async |store| store.wait_for_waiter("k").await));
+        scope.spawn(|| {
+            fails_with("no call waits for the lock for 10s", async |store| {
+                store.wait_for_waiter("k").await
+            })
+        });
         fails_with("does not poll it; spawn the call", async |store| {
             let _held = store.hold("k");
             let lock = store.client().lock("k").wait(secs(1));

@@ -352,6 +352,7 @@ fn copy_without_a_late_change_is_that_of_the_request_ahead() {
         let mut commit = client.commit.take().expect("a commit");
         assert!(matches!(commit.poll(at(0)), Step::Send { .. }));
         client.compute(&mut late, Change::Write(bytes("l")));
+        assert!(client.poll(&mut next, at(0)).is_err(), "it waits for the open group");
         assert!(client.poll(&mut late, at(5)).is_err(), "it tries on its own");
         let step = client.poll(&mut next, at(5));
         assert!(matches!(&step, Ok(UpdateStep::Compute(copy)) if *copy == expected), "{step:?}");
@@ -362,8 +363,9 @@ fn copy_without_a_late_change_is_that_of_the_request_ahead() {
 fn last_attempt_behind_a_refused_write_ends_with_its_error() {
     let mut server = server();
     let mut client = Client::new(&mut server);
-    let mut ahead = client.update(&request());
-    let mut behind = client.update(&request().max_attempts(1).unwrap());
+    let single = request().max_attempts(1).unwrap();
+    let [mut ahead, mut behind] = [(); 2].map(|()| client.update(&single));
+    assert!(client.poll(&mut ahead, at(0)).is_err(), "it waits for a read");
     client.read_for(&mut behind, &mut server, at(0));
     client.append(&mut ahead, "a", at(0));
     let mut commit = client.commit.take().expect("a commit");
