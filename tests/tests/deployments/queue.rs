@@ -321,17 +321,19 @@ fn old_cluster_queues_waiters_without_hints(driver: &dyn Driver) {
     let [holder, waiter] = [(); 2].map(|()| in_cluster(driver, &cluster));
     notices_releases(&cluster, &*holder, &*waiter);
     let key = key_at(&cluster, 1);
-    let guard = take(&*holder, &LockOptions::new(&key).ttl(60_000));
-    serve(&cluster, &|| in_cluster(driver, &cluster), &key, || release_now(guard))
-        .assert_in_order();
-
-    // Without RESP3, no message could arrive, so the client asks for none.
-    let proxy = &cluster.proxies()[0];
-    proxy.deny("HELLO");
-    drop((holder, waiter));
-    proxy.clear();
-    notices_releases(&cluster, &*in_cluster(driver, &cluster), &*in_cluster(driver, &cluster));
-    assert_eq!(proxy.count("SSUBSCRIBE"), 0);
+    let proxy = &cluster.proxies()[1];
+    for has_resp3 in [true, false] {
+        proxy.clear();
+        let guard = take(&*holder, &LockOptions::new(&key).ttl(60_000));
+        let release = || {
+            assert!(!has_resp3 || proxy.wait_for("SSUBSCRIBE", CLIENTS, HANG_TIMEOUT));
+            release_now(guard)
+        };
+        serve(&cluster, &|| in_cluster(driver, &cluster), &key, release).assert_in_order();
+        // Without RESP3, no message could arrive, so a client asks for none.
+        assert_eq!(proxy.count("SSUBSCRIBE") > 0, has_resp3);
+        proxy.deny("HELLO");
+    }
 }
 
 fn documented_permissions_allow_a_cluster_queue(driver: &dyn Driver) {

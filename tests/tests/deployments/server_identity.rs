@@ -1,6 +1,6 @@
 //! What a connection finds out about its server, at which cost, and that a client never uses two primaries.
 
-use std::{collections::BTreeSet, thread};
+use std::{collections::BTreeSet, thread, time::Duration};
 
 use tairlock::{CommandSet, Confirm, Error};
 use tairlock_tests::{
@@ -106,13 +106,16 @@ fn locked_write_reads_on_the_primary_that_has_granted_its_lock(driver: &dyn Driv
 fn idle_connections_of_the_users_pool_are_compared_too() {
     let it = Relayed::start();
     let pool = r2d2::Pool::builder().max_size(6).test_on_check_out(false);
-    let pool = pool.build(redis::Client::open(it.proxy.url()).expect("a URL")).expect("a pool");
+    let of_pool = Proxy::start(it.servers.primary().addr()).expect("a proxy");
+    let pool = pool.build(redis::Client::open(of_pool.url()).expect("a URL")).expect("a pool");
     let builder = || {
         tairlock_sync::Client::builder()
             .response_timeout(HANG_TIMEOUT)
             .connect_timeout(HANG_TIMEOUT)
     };
-    let client = builder().pool(pool).url(it.proxy.url()).confirm(ONE).build().expect("a client");
+    // The client tries the pool's connections for half of this time.
+    let client = builder().connect_timeout(Duration::from_secs(6)).pool(pool).url(it.proxy.url());
+    let client = client.confirm(ONE).build().expect("a client");
     let wallet = client.versioned::<u32>("v").timeout(HANG_TIMEOUT);
     wallet.overwrite(&1).expect("a value");
     let _replica = fail_over(&it);
@@ -120,6 +123,9 @@ fn idle_connections_of_the_users_pool_are_compared_too() {
     let other = builder().url(it.servers.replica(0).url()).build().expect("a client");
     other.versioned::<u32>("v").timeout(HANG_TIMEOUT).overwrite(&2).expect("a value");
     let guard = client.lock("k").ttl(HANG_TIMEOUT * 5).wait(HANG_TIMEOUT).acquire().expect("free");
+    let refused = client.inspect("k").expect_err("the pool still leads to the old primary");
+    assert!(refused.is_transient(), "{refused}");
+    of_pool.retarget(it.servers.replica(0).addr());
     assert_eq!(wallet.read().expect("a read").expect("a value").value, 2);
     assert!(guard.release().expect("a release").was_held());
 }

@@ -11,7 +11,8 @@ use std::{
 use fork::{Fork, fork, waitpid};
 use redis::Commands as _;
 use smol::stream::StreamExt as _;
-use tairlock::{Client, Error, Leadership, Lease, Values, distributed_lock};
+use tairlock::{Client, Error, Leadership, Lease, OnceStatus, Values, distributed_lock};
+use tairlock_sync::__private::Start;
 use tairlock_tests::{HANG_TIMEOUT, Server, real_time::await_renewal};
 
 use crate::own_process;
@@ -120,16 +121,22 @@ fn inherited_client_and_guards_leave_the_parents_locks() {
         let _held = on_tokio(client.lock("a").ttl(LONG).acquire()).expect("a lock");
         let guards = ["b", "c"].map(|key| blocking.lock(key).ttl(LONG).acquire().expect("a lock"));
         let guards = Cell::new(Some(guards));
+        let once = blocking.once::<u8>("d").ttl(LONG);
+        let lock = blocking.lock("d").ttl(LONG);
+        let Ok(Start::Begun(run)) = once.start(&lock) else { panic!("the work is new") };
+        let run = Cell::new(Some(run));
         in_children(1, || {
             let [released, detached] = guards.take().expect("the guards");
             assert!(matches!(released.extend(LONG), Err(Error::Closed)));
             assert!(matches!(released.release(), Err(Error::Closed)));
             assert!(matches!(detached.detach(), Err(Error::Closed)));
-            assert!(matches!(blocking.once::<u8>("d").status(), Err(Error::Closed)));
+            assert!(matches!(once.status(), Err(Error::Closed)));
+            drop(run.take().expect("the run").finish(Ok::<_, Error>(7)));
             assert!(on_tokio(client.shutdown(LONG)) && on_tokio(client.close()));
             assert!(blocking.shutdown(LONG) && blocking.close());
         });
-        for key in ["a", "b", "c"] {
+        assert!(matches!(once.status(), Ok(OnceStatus::Running { .. })), "the child has ended it");
+        for key in ["a", "b", "c", "d"] {
             assert!(blocking.inspect(key).expect("a reply").is_some(), "{key}");
         }
     });

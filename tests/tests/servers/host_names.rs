@@ -156,9 +156,12 @@ fn address_that_goes_down_costs_no_call(driver: &dyn Driver) {
 
 fn name_of_a_sentinel_is_followed_from_no_address_to_a_live_one(driver: &dyn Driver) {
     let [primary] = servers();
-    let sentinel = Sentinels::lone(Server::redis7(), &primary).expect("a sentinel");
+    let sentinel = Sentinels::lone(Server::redis7().password("s3cret"), &primary);
+    let sentinel = sentinel.expect("a sentinel");
     let name = format!("sentinel{}", sentinel.port());
-    let at = Endpoint::Sentinel("main".into(), vec![url_of(&name, Vec::new)]);
+    // An address that closes its connections is noticed by the login.
+    let url = url_of(&name, Vec::new).replace("//", "//:s3cret@");
+    let at = Endpoint::Sentinel("main".into(), vec![url]);
     let text = driver.connect(&Config::patient(at.clone())).err().expect("no address").to_string();
     assert!(text.contains("has no address") && text.matches(&name).count() == 1, "{text}");
 

@@ -57,6 +57,12 @@ fn test_that_stands_still_fails_with_its_cause() {
             let lock = store.client().lock("k").wait(secs(1));
             let mut waiting = Box::pin(lock.acquire());
             assert!(waiting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+            // Another call within the first ten seconds gives it ten more.
+            let other = store.machine("b");
+            tokio::spawn(async move {
+                tokio::time::sleep(secs(1)).await;
+                other.inspect("k").await
+            });
             store.advance(secs(2)).await;
         });
     });
