@@ -176,8 +176,9 @@ fn watchdog_that_hangs_beyond_the_lease_starts_no_command() {
         let folder = tempfile::tempdir().expect("a folder");
         let pipe = format!("{}/pipe", folder.path().display());
         assert!(Command::new("mkfifo").arg(&pipe).status().expect("mkfifo").success());
-        let held = Cli::new(&server.url()).with("LD_PRELOAD", &pipe);
-        let mut run = held.start(&["run", "job", "--ttl", "3s", "--wait", "1h", "echo", "ran"]);
+        let preload = format!("LD_PRELOAD={pipe}");
+        let line = [&preload, TAIRLOCK, "run", "job", "--ttl", "3s", "--wait", "1h", "echo", "ran"];
+        let mut run = cli.start_program("env", &line);
         let id = run.id().to_string();
         drop(fs::File::create(&pipe).expect("the start of `run`"));
         let children = || fs::read_to_string(format!("/proc/{id}/task/{id}/children"));

@@ -123,8 +123,8 @@ fn idle_connections_of_the_users_pool_are_compared_too() {
     let other = builder().url(it.servers.replica(0).url()).build().expect("a client");
     other.versioned::<u32>("v").timeout(HANG_TIMEOUT).overwrite(&2).expect("a value");
     let guard = client.lock("k").ttl(HANG_TIMEOUT * 5).wait(HANG_TIMEOUT).acquire().expect("free");
-    let refused = client.inspect("k").expect_err("the pool still leads to the old primary");
-    assert!(refused.is_transient(), "{refused}");
+    // While the pool still leads to the old primary, the client uses its URL.
+    assert!(client.inspect("k").expect("a reply").is_some());
     of_pool.retarget(it.servers.replica(0).addr());
     assert_eq!(wallet.read().expect("a read").expect("a value").value, 2);
     assert!(guard.release().expect("a release").was_held());
