@@ -21,7 +21,7 @@ use crate::{
     op::{Op, PubSubChannel, Response},
     options::LockOptions,
     proto::{Address, OnInvalidation, StateMachine, Step, UpdateStep},
-    time::{self, Sleep, Timestamp},
+    time::{Sleep, Timestamp},
     value::{Change, StoredValue, ValueAction, ValueRequest},
 };
 
@@ -144,7 +144,7 @@ fn grant_that_a_shutdown_overtakes_is_released_despite_min_hold() {
     let mut options = LockOptions::new(key());
     options.hold.min = Some(Duration::from_secs(600));
     assert!(matches!(at_once(acquire(&client, &options)), Err(Error::Closed)));
-    let step = client.lease_worker.with_manager(|manager| manager.poll(time::now()));
+    let step = client.lease_worker.with_manager(|manager| manager.poll(Runtime.now()));
     assert!(matches!(step, Step::Send { op: Op::Release { .. }, .. }), "{step:?}");
 }
 
@@ -160,8 +160,8 @@ fn future_of_a_release_has_at_most_1000_bytes() {
 #[test]
 fn health_check_fails_without_a_grant_or_without_time() {
     let slow = |_: &Op| {
-        let end = time::now() + Duration::from_micros(1);
-        while time::now() < end {}
+        let end = Runtime.now() + Duration::from_micros(1);
+        while Runtime.now() < end {}
         Ok(Response::Granted)
     };
     for (client, limit, expected) in [
