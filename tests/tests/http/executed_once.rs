@@ -137,6 +137,7 @@ async fn endless_stream_is_sent_and_holds_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+#[expect(clippy::disallowed_methods, reason = "the time is paused")]
 async fn slow_body_is_stored_if_it_has_a_length_or_ends_within_the_stream_wait() {
     for (has_length, wait, again) in [(true, 1, 200), (false, 1, 409), (false, 3, 200)] {
         let respond = async move || {

@@ -38,6 +38,7 @@ async fn message_names_the_holder_and_its_time() {
 /// The test kit gives up after ten seconds of real time, so the cases run side by side.
 #[cfg(feature = "large")]
 #[test]
+#[expect(clippy::disallowed_methods, reason = "real time is the subject")]
 fn test_that_stands_still_fails_with_its_cause() {
     use std::task::{Context, Waker};
 
