@@ -284,7 +284,8 @@ fn rotation_during_a_login_costs_one_further_call() {
 
 #[test]
 fn connection_stays_in_use_while_the_callback_has_no_newer_token() {
-    let (server, calls) = (with_user().start().expect("a server"), Arc::new(AtomicUsize::new(0)));
+    let server = with_user().start().expect("a server");
+    let calls = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&calls);
     let callback = move |_: &str| match counted.fetch_add(1, Ordering::SeqCst) {
         0 => Ok(Credentials::new("secret-0").expires_in(Duration::from_millis(100))),

@@ -267,9 +267,10 @@ fn outlasts_silent_listeners(driver: &dyn Driver, cluster: &Cluster, holder: &dy
     // The listener of a client opens with a connection to the first node of its map.
     let is_unused = |at: &usize| cluster.proxies()[*at].count("CLIENT TRACKING") == 0;
     let at = (0..2).find(is_unused).expect("only one node is the first");
-    let (lock, proxy) =
-        (LockOptions::new(key_at(cluster, at)).ttl(600_000), &cluster.proxies()[at]);
-    let (_guard, limit) = (take(holder, &lock), Some(Duration::from_millis(200)));
+    let lock = LockOptions::new(key_at(cluster, at)).ttl(600_000);
+    let proxy = &cluster.proxies()[at];
+    let _guard = take(holder, &lock);
+    let limit = Some(Duration::from_millis(200));
     let wait_for = |words: &str, config: Config| {
         let client = driver.connect(&Config { is_lazy: true, ..config }).expect("a client");
         proxy.clear();

@@ -28,7 +28,8 @@ impl LockKey for Head {
 /// A nested router of axum hides the beginning of the path from its handlers.
 #[actix_web::test]
 async fn key_is_read_from_the_same_parts_in_both_frameworks() {
-    let (uri, expected) = ("/shop/cart?id=1", "PUT /shop/cart?id=1 acme 7");
+    let uri = "/shop/cart?id=1";
+    let expected = "PUT /shop/cart?id=1 acme 7";
     let cart = put(async |head: tairlock_axum::Locked<Head>| head.lease().key().to_string());
     let app = Router::new().nest("/shop", Router::new().route("/cart", cart));
     let request = Request::put(uri).header("x-tenant", "acme").extension(7_u32).body(Body::empty());

@@ -106,7 +106,8 @@ fn request_whose_runtime_ends_gets_503_and_stays_unfinished() {
     for framework in FRAMEWORKS {
         let probe = Probe::new(Client::in_memory());
         probe.close_gate();
-        let (idempotency, shared) = (probe.idempotency.clone(), Arc::clone(&probe));
+        let idempotency = probe.idempotency.clone();
+        let shared = Arc::clone(&probe);
         let handler = move || {
             let probe = Arc::clone(&shared);
             async move { probe.run_handler().await.to_string() }

@@ -17,7 +17,8 @@ use crate::{
 
 /// Returns an operation for each decoder, with the replies that lead to that decoder.
 fn decoders() -> Vec<(CommandSet, Op, Vec<Reply>)> {
-    let (ttl, retention) = (Ttl::DEFAULT, FenceRetention::DEFAULT);
+    let ttl = Ttl::DEFAULT;
+    let retention = FenceRetention::DEFAULT;
     let acquire = || Op::Acquire { key: key(), token: token(), ttl };
     let retain = || Op::Retain(Renewal { key: key(), token: token(), ttl, lease: None });
     let release = || Op::Release { key: key(), token: token() };
@@ -48,7 +49,8 @@ fn decoders() -> Vec<(CommandSet, Op, Vec<Reply>)> {
         wait(Confirm::replicas(1)),
         wait(Confirm::aof(1)),
     ];
-    let (zero, unknown) = (|| Reply::Int(0), || error("ERR unknown command"));
+    let zero = || Reply::Int(0);
+    let unknown = || error("ERR unknown command");
     let later = [
         (Tair, acquire(), vec![Reply::Nil]),
         (Valkey, retain(), vec![unknown()]),

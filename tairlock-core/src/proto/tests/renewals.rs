@@ -34,7 +34,8 @@ fn lease_near_max_hold_joins_no_batch() {
 #[test]
 fn renewal_beyond_64_in_flight_waits_for_a_reply() {
     for (is_released, expected) in [(false, &[(at(0), 6)][..]), (true, &[])] {
-        let (mut kept, mut sent) = (Leases::new(), Vec::new());
+        let mut kept = Leases::new();
+        let mut sent = Vec::new();
         for nth in 0..70 {
             let (lease, handle) =
                 kept.hold(&format!("k{nth}"), 30_000, HoldLimits::default(), at(0));
