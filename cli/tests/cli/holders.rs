@@ -3,9 +3,9 @@
 use std::{ffi::OsStr, os::unix::ffi::OsStrExt as _, process::Command};
 
 use serde_json::{Value, json};
-use tairlock_tests::{HANG_TIMEOUT, Proxy, server::Server, test_server::Endpoint};
+use tairlock_tests::{Proxy, server::Server, test_server::Endpoint};
 
-use crate::fixtures::{Cli, TAIRLOCK, server};
+use crate::fixtures::{Cli, TAIRLOCK, patient, server};
 
 /// Returns the lines of `text` without the times of waiting.
 fn lines(text: &str) -> Vec<&str> {
@@ -121,9 +121,7 @@ fn leader_is_shown_with_its_payload_and_a_client_without_a_label_as_such() {
     let (server, cli) = server();
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let _held = runtime.block_on(async {
-        let builder = tairlock::Client::builder().url(server.url()).label(None);
-        let builder = builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
-        let client = builder.build().await.expect("a client");
+        let client = patient(&server).label(None).build().await.expect("a client");
         let leading = client.election("scheduler").payload("10.0.0.7:80").campaign().await;
         (leading.expect("no rival"), client.lock("job").acquire().await.expect("it is free"))
     });

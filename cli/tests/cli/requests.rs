@@ -1,10 +1,10 @@
 //! Unfinished idempotent requests, as an operator finds and settles them.
 
 use serde_json::{Value, json};
-use tairlock_tests::{HANG_TIMEOUT, server::Server};
+use tairlock_tests::server::Server;
 use tairlock_tower::idempotency::{Admission, Fingerprint, Idempotency};
 
-use crate::fixtures::{Cli, server};
+use crate::fixtures::{Cli, patient, server};
 
 const RUN: &str = "0123456789abcdef";
 
@@ -95,8 +95,7 @@ fn request_that_runs_or_is_settled_during_the_wait_is_left_alone() {
     let (server, cli) = server();
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let _running = runtime.block_on(async {
-        let builder = tairlock::Client::builder().url(server.url()).connect_timeout(HANG_TIMEOUT);
-        let client = builder.response_timeout(HANG_TIMEOUT).build().await.expect("a client");
+        let client = patient(&server).build().await.expect("a client");
         let fingerprint = Fingerprint::new("POST", "/", None, b"");
         let admitted = Idempotency::new(client).admit("idempotency:a".into(), fingerprint).await;
         let Ok(Admission::Execute(execution)) = admitted else { panic!("the request is new") };
