@@ -14,7 +14,7 @@ pub(crate) type Kind = (&'static str, fn() -> Builder);
 pub(crate) const SERVERS: [Kind; 6] = [
     ("redis 6.2", Server::redis62),
     ("redis 7.0", Server::redis7),
-    ("redis 8.6", Server::redis8),
+    ("redis 8.8", Server::redis8),
     ("valkey 9.1", Server::valkey9),
     ("redis 7.0 tairstring", || tair(Server::redis7())),
     ("valkey 9.1 tairstring", || tair(Server::valkey9())),
