@@ -1,7 +1,7 @@
 //! Calls on a scripted server, for the replies and the losses of a runtime that the test kit lacks.
 
 use std::{
-    cell::{Cell, OnceCell},
+    cell::{Cell, OnceCell, RefCell},
     future::ready,
     pin::pin,
     sync::Arc,
@@ -28,8 +28,9 @@ use crate::{
 type Reply = Result<Response, BackendError>;
 
 thread_local!(static HAS_RUNTIME: Cell<bool> = const { Cell::new(true) });
+thread_local!(static TASKS: RefCell<Vec<BoxFuture<'static, ()>>> = RefCell::default());
 
-/// A runtime whose timers end at once, and which runs no task.
+/// A runtime whose timers end at once, and which leaves the tasks of calls to the test.
 #[derive(Debug)]
 struct Runtime;
 
@@ -44,6 +45,10 @@ impl Io for Runtime {
 
     fn sleep_until(&self, _at: Timestamp) -> Sleep {
         Box::pin(ready(()))
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        TASKS.with_borrow_mut(|tasks| tasks.push(task));
     }
 
     fn spawn_background(&self, _task: BoxFuture<'static, ()>) {}
@@ -121,16 +126,23 @@ fn call_without_a_runtime_fails_and_sends_nothing() {
 }
 
 #[test]
-fn update_that_leaves_its_runtime_fails() {
-    let client = client(|_| Ok(Response::KeyMissing));
+fn update_that_leaves_its_runtime_is_committed_by_a_task() {
+    let client = client(|op| {
+        assert!(HAS_RUNTIME.get(), "{op:?} was sent without a runtime");
+        let is_read = matches!(op, Op::Value(op) if matches!(op.action, ValueAction::Read));
+        Ok(if is_read { Response::KeyMissing } else { Response::Written(1) })
+    });
     let request = ValueRequest::new(key());
     let entry = client.state.values.recall(&key());
     let mut update = UpdateCall::begin(&client, &request, &entry).unwrap();
     assert!(matches!(at_once(update.next_step()), UpdateStep::Compute(None)));
     HAS_RUNTIME.set(false);
     update.computed(Change::Write(b"new"[..].into()));
-    let step = at_once(update.next_step());
-    assert!(matches!(&step, UpdateStep::Failed(_, error) if *error == no_runtime()), "{step:?}");
+    let mut step = pin!(update.next_step());
+    assert!(step.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    HAS_RUNTIME.set(true);
+    TASKS.take().into_iter().for_each(at_once);
+    assert!(matches!(at_once(step), UpdateStep::Committed));
 }
 
 #[test]

@@ -360,15 +360,6 @@ fn copy_without_a_late_change_is_that_of_the_request_ahead() {
 }
 
 #[test]
-fn update_without_a_runtime_is_unknown_once_its_write_was_sent() {
-    let mut client = Client::new(&mut server());
-    let mut update = client.update(&request());
-    client.append(&mut update, "a", at(0));
-    assert!(matches!(client.commit.as_mut().expect("a commit").poll(at(0)), Step::Send { .. }));
-    assert!(matches!(update.fail(lost()), UpdateStep::Unknown(_)));
-}
-
-#[test]
 fn last_attempt_behind_a_refused_write_ends_with_its_error() {
     let mut server = server();
     let mut client = Client::new(&mut server);
