@@ -226,8 +226,13 @@ fn quorum_in_an_outage_is_listed_but_no_minority_shows_a_free_lock() {
     assert_eq!(fields(&json!(listed.json()), ["key", "server"]), json!(reached));
     assert_eq!(listed.stderr.matches("cannot connect").count(), 1, "{listed:?}");
     servers[2].kill();
-    let watch = cli.output(&["watch", "job", "--until-free"]);
-    assert!(watch.code == Some(125) && watch.stderr.contains("most servers"), "{watch:?}");
+    for command in [&["watch", "job", "--until-free"][..], &["ls"]] {
+        let refused = cli.output(command);
+        assert!(
+            refused.code == Some(125) && refused.stderr.contains("most servers"),
+            "{refused:?}"
+        );
+    }
     servers[0].kill();
     let none = cli.output(&["ls"]);
     assert!(none.code == Some(125) && none.stderr.contains("no server of the quorum"), "{none:?}");
