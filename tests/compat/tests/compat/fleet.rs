@@ -10,7 +10,7 @@ use crate::{
     tair,
 };
 
-const RELEASE: &str = "28e146da";
+const RELEASE: &str = "4698958d";
 const TURNS: usize = 25;
 
 /// The program of one revision, at one server.
