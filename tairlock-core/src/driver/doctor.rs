@@ -100,7 +100,7 @@ async fn try_features(client: &ClientCore, examination: Examination) -> Result<R
         examination,
         plan,
         (state.confirm, state.timeouts.response),
-        client.is_quorum(),
+        client.backend.is_quorum(),
     )?;
     while let Some(op) = trial.next_op() {
         trial.on_reply(client.request(op, true).await?);

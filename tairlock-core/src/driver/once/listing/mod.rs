@@ -203,7 +203,7 @@ impl RecordScan {
         // An empty pattern would match nothing, which reads as "nothing is unknown".
         client.check(&LockOptions::new(state.key(&self.pattern)?))?;
         client.io.check_executor().map_err(failed)?;
-        if client.is_quorum() {
+        if client.backend.is_quorum() {
             let text = "a quorum stores no records";
             let hint = "list them by a client of the server that has them";
             return Err(failed(
