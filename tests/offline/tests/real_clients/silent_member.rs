@@ -3,10 +3,13 @@
 use std::{cell::RefCell, rc::Rc};
 
 use tairlock::Lease;
-use tairlock_core::proto::Quorum;
+use tairlock_core::{op::Op, proto::Quorum};
 use tairlock_offline::{
     seeds,
-    world::{Fault, Faults, Machine, Setup, now, random, server, set_faults, simulate, sleep},
+    world::{
+        Event, Fault, Faults, Machine, Setup, now, observe_all, random, server, set_faults,
+        simulate, sleep,
+    },
 };
 
 use crate::ms;
@@ -84,4 +87,29 @@ fn contested_renewals_give_no_second_holder() {
             }
         });
     }
+}
+
+/// Each attempt would otherwise leave another token on the member, and the waiter would have to
+/// remember and release them all.
+#[test]
+fn waiter_sends_a_member_no_acquire_behind_an_unacknowledged_release() {
+    simulate(0, async {
+        let setup = Setup { quorum: Quorum::new(3, None).ok(), ..Setup::default() };
+        let [holder, waiter] = ["holder", "waiter"].map(|it| Machine::start(it, setup, |it| it));
+        let _guard = holder.client.lock("k").acquire().await.expect("a free lock");
+        server(2, |it| it.paused_until = ms(60_000));
+        let acquires = Rc::new(RefCell::new([0; 3]));
+        let counted = Rc::clone(&acquires);
+        observe_all(move |event| {
+            if let Event::Sent(request) = event
+                && matches!(request.op, Op::Acquire { .. })
+            {
+                counted.borrow_mut()[request.server] += 1;
+            }
+        });
+        waiter.client.lock("k").wait(ms(5_000)).acquire().await.expect_err("a busy lock");
+        let [answering, _, silent] = *acquires.borrow();
+        assert!(answering > 5, "{answering} attempts");
+        assert_eq!(silent, 1);
+    });
 }
