@@ -1,13 +1,20 @@
 //! The diagnosis of a deployment, and the trial of its features.
 
+use std::{sync::Mutex, time::Duration};
+
 use super::{
-    backend::{Backend, Primary},
+    backend::{self, Backend, ConnectionRole, Primary},
     client::ClientCore,
+    concurrent::join_all,
     health::probe_key,
+    io::BoxFuture,
+    run::{Transport, run},
 };
 use crate::{
     BackendError, BackendErrorKind, Error, Operation,
-    doctor::{Examination, Report, Trial},
+    doctor::{Examination, Report, Trial, TrialScope},
+    op::{Op, Response},
+    proto::{Quorum, SingleRequest},
 };
 
 /// Examines the servers of `client`.
@@ -16,7 +23,10 @@ use crate::{
 /// As `Client::doctor`.
 pub async fn doctor(client: &ClientCore) -> Result<Report, Error> {
     let Some(primaries) = primaries(client).await? else {
-        let examined = examine(client, &*client.backend).await.map_err(failed)?;
+        let examined = match client.backend.members() {
+            Some((quorum, members)) => examine_quorum(client, quorum, &members).await?,
+            None => examine(client, &*client.backend).await.map_err(failed)?,
+        };
         return try_features(client, examined).await;
     };
     let mut reports = Vec::new();
@@ -89,21 +99,84 @@ async fn examine(client: &ClientCore, server: &dyn Backend) -> Result<Examinatio
     }
 }
 
+/// Examines each member, and tries a lock on it alone. In a vote, the majority would hide its failure.
+async fn examine_quorum(
+    client: &ClientCore,
+    quorum: Quorum,
+    members: &[&dyn Backend],
+) -> Result<Examination, Error> {
+    let reports = members
+        .iter()
+        .map(|&backend| Box::pin(OneMember { client, backend }.report()) as BoxFuture<'_, _>);
+    let reports: Result<Vec<_>, Error> = join_all(reports.collect()).await.into_iter().collect();
+    let addresses: Vec<String> = members.iter().map(|member| member.address()).collect();
+    let each = addresses.iter().map(String::as_str).zip(reports?);
+    Ok(Examination::of_quorum(client.backend.address(), quorum, each))
+}
+
+/// A member of the client's quorum, which is asked without the others.
+struct OneMember<'a> {
+    client: &'a ClientCore,
+    backend: &'a dyn Backend,
+}
+
+impl OneMember<'_> {
+    /// Returns the member's report. The inner error concerns only this member.
+    async fn report(self) -> Result<Result<Report, BackendError>, Error> {
+        let ClientCore { io, state, .. } = self.client;
+        let mut trial = match examine(self.client, self.backend).await {
+            Ok(examination) => begin_trial(self.client, examination, TrialScope::Member)?,
+            Err(error) => return Ok(Err(error)),
+        };
+        while let Some(op) = trial.next_op() {
+            // The acquires show whether the member replies in time for a vote. The other
+            // operations may have to load their scripts, which a distant member needs only once.
+            let timeout = match op {
+                Op::Acquire { .. } => Quorum::member_timeout(state.timeouts.response),
+                _ => state.timeouts.response,
+            };
+            let request = Mutex::new(SingleRequest::new(op, timeout, true));
+            trial.on_reply(run(&request, &self, None, (&**io, &io.clock())).await);
+        }
+        Ok(Ok(trial.finish()))
+    }
+}
+
+impl Transport<()> for OneMember<'_> {
+    fn send(
+        &self,
+        (): (),
+        op: Op,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Response, BackendError>> {
+        Box::pin(async move {
+            backend::execute(&*self.client.io, self.backend, ConnectionRole::Commands, &op, timeout)
+                .await
+        })
+    }
+}
+
 async fn try_features(client: &ClientCore, examination: Examination) -> Result<Report, Error> {
+    let scope = if client.backend.is_quorum() { TrialScope::Quorum } else { TrialScope::Server };
+    let mut trial = begin_trial(client, examination, scope)?;
+    while let Some(op) = trial.next_op() {
+        trial.on_reply(client.request(op, true).await?);
+    }
+    Ok(trial.finish())
+}
+
+fn begin_trial(
+    client: &ClientCore,
+    examination: Examination,
+    scope: TrialScope,
+) -> Result<Trial, Error> {
     let state = &client.state;
     let plan = |tag: &str| {
         let key =
             state.key(format!("tairlock:probe:{tag}{:016x}", state.next_seed()).as_bytes())?;
         Ok((key, [state.next_token(None), state.next_token(None)]))
     };
-    let mut trial = Trial::new(
-        examination,
-        plan,
-        (state.confirm, state.timeouts.response),
-        client.backend.is_quorum(),
-    )?;
-    while let Some(op) = trial.next_op() {
-        trial.on_reply(client.request(op, true).await?);
-    }
-    Ok(trial.finish())
+    // The trial of the whole quorum reports a `confirm`, which no member is asked for.
+    let confirm = state.confirm.filter(|_| scope != TrialScope::Member);
+    Trial::new(examination, plan, (confirm, state.timeouts.response), scope)
 }

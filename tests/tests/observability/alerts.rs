@@ -38,6 +38,7 @@ const DEGRADED: &str = "ConfirmationDegraded";
 pub(crate) const UNCOUNTED: &str = "ReplicaUncounted";
 pub(crate) const UNHEALTHY: &str = "Unhealthy";
 pub(crate) const LISTING_FAILS: &str = "ListingFails";
+pub(crate) const MEMBER_FAILS: &str = "QuorumMemberFails";
 const OVERDUE: &str = "PaymentOverdue";
 
 /// The value of each series.
@@ -209,7 +210,15 @@ async fn each_rule_fires_at_the_first_incident_and_ends_after_it() {
     recorder::listen();
     let (mut cases, mut fired) = (
         Vec::new(),
-        BTreeSet::from(["LockNotReleased", OVERDUE, DEGRADED, UNCOUNTED, UNHEALTHY, LISTING_FAILS]),
+        BTreeSet::from([
+            "LockNotReleased",
+            OVERDUE,
+            DEGRADED,
+            UNCOUNTED,
+            UNHEALTHY,
+            LISTING_FAILS,
+            MEMBER_FAILS,
+        ]),
     );
     for (incident, alerts, fires_unseen) in INCIDENTS {
         let store = TestStore::new();

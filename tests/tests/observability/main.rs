@@ -16,6 +16,7 @@ mod misuse;
 mod once;
 mod outages;
 mod panics;
+mod quorum;
 mod recorder;
 #[cfg(feature = "http")]
 mod redirect;

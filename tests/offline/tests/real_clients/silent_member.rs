@@ -1,13 +1,16 @@
-//! A lease on a bare majority of a quorum, of which members go silent while other clients wait for the lock.
+//! A quorum whose members go silent: the calls beside them, and a lease on a bare majority.
 
-use std::{cell::RefCell, rc::Rc};
+use std::{cell::RefCell, rc::Rc, time::Duration};
 
-use tairlock::Lease;
-use tairlock_core::{op::Op, proto::Quorum};
+use tairlock::{Key, Lease};
+use tairlock_core::{
+    op::{Op, Response},
+    proto::Quorum,
+};
 use tairlock_offline::{
     seeds,
     world::{
-        Event, Fault, Faults, Machine, Setup, now, observe_all, random, server, set_faults,
+        Event, Fault, Faults, Machine, Server, Setup, now, observe_all, random, server, set_faults,
         simulate, sleep,
     },
 };
@@ -111,5 +114,83 @@ fn waiter_sends_a_member_no_acquire_behind_an_unacknowledged_release() {
         let [answering, _, silent] = *acquires.borrow();
         assert!(answering > 5, "{answering} attempts");
         assert_eq!(silent, 1);
+    });
+}
+
+/// Returns the times of an acquire, an extension, another client's attempt, and the release.
+async fn times_of_calls([holder, other]: &[Machine; 2], key: &str) -> [Duration; 4] {
+    let mut last = now();
+    let mut lap = || now() - std::mem::replace(&mut last, now());
+    let guard = holder.client.lock(key).ttl(ms(600_000)).acquire().await.expect("a free lock");
+    let acquired = lap();
+    guard.extend(ms(600_000)).await.expect("a renewal");
+    let extended = lap();
+    assert!(other.client.lock(key).try_acquire().await.expect("a vote").is_none());
+    let refused = lap();
+    assert!(guard.release().await.expect("a vote").was_held());
+    [acquired, extended, refused, lap()].map(|it| ms(it.as_millis() as u64))
+}
+
+async fn work_for(machines: &[Machine; 2], name: &str, time: Duration) -> Vec<String> {
+    let end = now() + time;
+    let mut keys = Vec::new();
+    while now() < end {
+        keys.push(format!("{name}{}", keys.len()));
+        times_of_calls(machines, &keys[keys.len() - 1]).await;
+        sleep(ms(100)).await;
+    }
+    keys
+}
+
+fn has_key(number: usize, key: &str) -> bool {
+    let inspect = Op::Inspect(Key::new(key).expect("a key"));
+    server(number, |it| it.apply(&inspect)) != Ok(Response::KeyMissing)
+}
+
+/// A round trip takes 2 ms. The members that fail are 1 ms slower than the others, so no vote sees
+/// their replies unless it waits for them.
+#[test]
+fn failed_minority_delays_no_call_and_is_awaited_again_after_its_return() {
+    type Failure = fn(&mut Server);
+    let faults: [(&str, Failure); 3] = [
+        ("frozen", |it| it.paused_until = ms(20_000)),
+        ("stopped", |it| it.crash(ms(20_000) - now())),
+        ("too far away", |it| it.reply_delay = ms(400)),
+    ];
+    for (seed, members) in [(0, 3), (1, 3), (2, 3), (3, 5), (4, 5), (5, 5)] {
+        for (name, fail) in faults {
+            simulate(seed, async move {
+                set_faults(Faults { shortest: ms(1), latency: ms(1), ..Faults::default() });
+                let setup = Setup { quorum: Quorum::new(members, None).ok(), ..Setup::default() };
+                let machines = ["holder", "other"].map(|it| Machine::start(it, setup, |it| it));
+                let minority = || members / 2 + 1..members;
+                minority().for_each(|number| server(number, |it| it.reply_delay = ms(1)));
+                assert_eq!(times_of_calls(&machines, "k").await, [ms(3); 4]);
+
+                minority().for_each(|number| server(number, fail));
+                let mut keys = work_for(&machines, "first", ms(4_000)).await;
+                assert_eq!(times_of_calls(&machines, "k").await, [ms(2); 4], "{name}, {seed}");
+                keys.extend(work_for(&machines, "later", ms(20_000) - now()).await);
+
+                minority().for_each(|number| server(number, |it| it.reply_delay = ms(1)));
+                work_for(&machines, "last", ms(4_000)).await;
+                assert_eq!(times_of_calls(&machines, "k").await, [ms(3); 4], "{name}, {seed}");
+                keys.retain(|key| minority().any(|number| has_key(number, key)));
+                assert_eq!(keys, [""; 0], "{name}, {seed}");
+            });
+        }
+    }
+}
+
+#[test]
+fn distant_member_delays_a_lock_and_its_release_by_one_round_trip() {
+    simulate(0, async {
+        set_faults(Faults { shortest: ms(1), latency: ms(1), ..Faults::default() });
+        let setup = Setup { quorum: Quorum::new(3, None).ok(), ..Setup::default() };
+        let machines = ["holder", "other"].map(|it| Machine::start(it, setup, |it| it));
+        server(2, |it| it.reply_delay = ms(28));
+        work_for(&machines, "first", ms(1_000)).await;
+        let [acquired, .., released] = times_of_calls(&machines, "k").await;
+        assert_eq!([acquired, released], [ms(4), ms(2)]);
     });
 }

@@ -22,6 +22,21 @@ impl Round {
     fn with_unacked(op: &Op, token: Option<&str>) -> Self {
         let unacked = UnackedReleases(vec![None, None, token.map(Token::from_bytes)]);
         let request = QuorumRequest::new(op, Quorum::new(3, None).unwrap(), TIMEOUT, unacked);
+        Self::start(request)
+    }
+
+    /// Starts a request whose last member is `awaited` so. If that member `is_connecting`, the ID of
+    /// its request is returned.
+    fn beside(op: &Op, awaited: Awaited, is_connecting: bool) -> (Self, Option<RequestId>) {
+        let quorum = Quorum::new(3, None).unwrap();
+        let request = QuorumRequest::new(op, quorum, TIMEOUT, UnackedReleases::none(quorum));
+        let mut round =
+            Self::start(request.awaiting([Awaited::Always, Awaited::Always, awaited].into_iter()));
+        let connecting = is_connecting.then(|| round.request.on_connecting());
+        (round, connecting)
+    }
+
+    fn start(request: QuorumRequest) -> Self {
         let now = at(0);
         let mut round = Self { request, now, open: Vec::new(), wakeup_at: now, output: None };
         round.poll();
@@ -328,4 +343,82 @@ fn renewal_with_enough_votes_contests_no_member() {
     );
     round.reply(1, Ok(Response::Busy));
     assert!(each(round.output.unwrap()).is_ok());
+}
+
+#[test]
+fn decided_vote_waits_only_for_a_member_that_can_reply() {
+    let last = MemberSet::of([2]);
+    for (awaited, is_connecting, waits) in [
+        (Awaited::Always, false, true),
+        (Awaited::Always, true, true),
+        (Awaited::IfConnected, false, true),
+        (Awaited::IfConnected, true, false),
+        (Awaited::Never, false, false),
+        (Awaited::Never, true, false),
+    ] {
+        // A request without a connection is withdrawn, so it neither stores nor shortens a key.
+        let busy = Response::Busy.except_on(if is_connecting { MemberSet::NONE } else { last });
+        let renewed = if is_connecting { Response::Renewed } else { Response::RenewedByMajority };
+        for (op, reply, output) in [
+            (acquire("a"), Ok(Response::Granted), Ok(Response::Granted.except_on(last))),
+            (acquire("a"), Ok(Response::Busy), Ok(busy)),
+            (release("a"), Ok(Response::Released), Ok(Response::Released.except_on(last))),
+            (renew("a"), batch([Response::Renewed]), batch([renewed])),
+        ] {
+            let (mut round, _) = Round::beside(&op, awaited, is_connecting);
+            round.replies([reply.clone(), reply]);
+            assert_eq!(round.output, (!waits).then_some(output), "{op:?}, {awaited:?}");
+        }
+    }
+}
+
+#[test]
+fn failing_member_is_counted_when_its_vote_is_needed() {
+    for (op, reply) in [
+        (acquire("a"), Ok(Response::Granted)),
+        (release("a"), Ok(Response::Released)),
+        (renew("a"), batch([Response::Renewed])),
+    ] {
+        let (mut round, id) = Round::beside(&op, Awaited::Never, true);
+        round.replies([reply.clone(), Err(BackendError::new(BackendErrorKind::Unreachable, "no"))]);
+        assert!(round.request.on_connected(id.unwrap()));
+        round.reply(2, reply.clone());
+        assert_eq!(Response::split(round.output.unwrap()).0, reply);
+    }
+}
+
+#[test]
+fn withdrawn_acquire_is_not_sent_during_the_rollback() {
+    let quorum = Quorum::new(3, Some(3)).unwrap();
+    let request = QuorumRequest::new(&acquire("a"), quorum, TIMEOUT, UnackedReleases::none(quorum));
+    let mut round = Round::start(request.awaiting([Awaited::Never; 3].into_iter()));
+    let id = round.request.on_connecting();
+    round.replies([Ok(Response::Granted), Ok(Response::Busy)]);
+    assert!(!round.request.on_connected(id));
+    // A grant is rolled back, and that reply is awaited whatever the member's health.
+    round.reply(0, Ok(Response::Released));
+    assert_eq!(round.output, Some(Ok(Response::Busy)));
+}
+
+#[test]
+fn second_copy_without_a_connection_leaves_the_first_one_in_doubt() {
+    let busy = Ok(Response::Busy.except_on(MemberSet::of([2])));
+    for (op, reply, output) in [
+        (acquire("a"), Ok(Response::Busy), busy),
+        (renew("a"), batch([Response::Renewed]), batch([Response::RenewedByMajority])),
+    ] {
+        let (mut round, _) = Round::beside(&op, Awaited::Never, false);
+        round.reply(2, broken());
+        round.request.on_connecting();
+        round.replies([reply.clone(), reply]);
+        assert_eq!(round.output, Some(output));
+    }
+}
+
+#[test]
+fn rejoin_of_a_failing_member_is_awaited() {
+    let (mut round, _) = Round::beside(&renew("a"), Awaited::Never, false);
+    round.reply(2, batch([Response::KeyMissing]));
+    round.replies([batch([Response::Renewed]), batch([Response::Renewed])]);
+    assert!(round.is_acquiring(2) && round.output.is_none());
 }

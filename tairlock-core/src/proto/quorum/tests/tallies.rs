@@ -109,3 +109,15 @@ fn release_waits_only_for_votes_that_matter() {
         }
     }
 }
+
+#[test]
+fn resumption_needs_a_majority() {
+    for members in Members::all() {
+        let ttl = crate::Ttl::DEFAULT;
+        let [detached, token] = ["own", "next"].map(Token::from_bytes);
+        let reply = members.start().request(&Op::Resume { key: key(), detached, token, ttl });
+        let expected =
+            members.is_majority(members.own).then_some(Response::Renewed).or(members.loss());
+        assert_eq!(decided(Response::split(reply).0), expected, "{members:?}");
+    }
+}

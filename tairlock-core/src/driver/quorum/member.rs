@@ -1,0 +1,127 @@
+//! [`Member`]: one server of a quorum, whose every reply and error reaches its health.
+
+use std::{
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use crate::{
+    BackendError,
+    driver::{
+        backend::{Backend, Call, ConnectionRole, SharedConnection},
+        io::{BoxFuture, Io},
+        lock,
+    },
+    op::{Op, Response},
+    proto::{HealthChange, MemberHealth, Quorum},
+    telemetry::MemberTelemetry,
+    time::Timestamp,
+};
+
+/// The servers of a quorum, and the number of them that must agree.
+#[derive(Debug)]
+pub(super) struct Members {
+    pub(super) all: Vec<Arc<Member>>,
+    pub(super) quorum: Quorum,
+    pub(super) io: Arc<dyn Io>,
+}
+
+/// One server of a quorum. All callers of a client share it.
+#[derive(Debug)]
+pub(super) struct Member {
+    pub(super) backend: Arc<dyn Backend>,
+    pub(super) address: String,
+    pub(super) health: Mutex<MemberHealth>,
+    io: Arc<dyn Io>,
+    telemetry: MemberTelemetry,
+    /// Whether a task follows an acquire, and whether one follows another request. They are apart,
+    /// because the replies to releases do not show that the member refuses acquires.
+    is_followed: [AtomicBool; 2],
+}
+
+impl Member {
+    pub(super) fn new(backend: Arc<dyn Backend>, io: Arc<dyn Io>) -> Arc<Self> {
+        Arc::new(Self {
+            address: backend.address(),
+            backend,
+            health: Mutex::default(),
+            io,
+            telemetry: MemberTelemetry::new(),
+            is_followed: Default::default(),
+        })
+    }
+
+    /// Waits for a connection, for a request that began at `began`.
+    pub(super) async fn connect(
+        self: Arc<Self>,
+        role: ConnectionRole,
+        began: Timestamp,
+        timeout: Duration,
+    ) -> Result<SharedConnection, BackendError> {
+        let connected = self.backend.connection(role, timeout).await;
+        if let Err(error) = &connected {
+            let now = self.io.now();
+            let change = lock(&self.health).on_no_connection(error, began, now);
+            self.report(change);
+        }
+        connected
+    }
+
+    /// Sends `op`, which has `remaining` of its `timeout` since `began`.
+    pub(super) async fn execute(
+        self: Arc<Self>,
+        connection: SharedConnection,
+        op: Op,
+        began: Timestamp,
+        timeout: Duration,
+        remaining: Duration,
+    ) -> Result<Response, BackendError> {
+        let call = Call { ask: false, is_concurrent: true };
+        let reply = connection.execute(&op, call, remaining).await;
+        let now = self.io.now();
+        let reply = reply.map_err(|error| error.after_wait(now.since(began), timeout));
+        let change = lock(&self.health).on_reply(&op, &reply, began, now);
+        self.report(change);
+        reply
+    }
+
+    /// Awaits the `rest` of a request whose vote has ended, unless a task follows one of its kind.
+    ///
+    /// Otherwise nobody would see a timeout, or any reply of the slowest member. One request at a
+    /// time is enough for that, and costs a blocking client a thread.
+    pub(super) fn follow(self: &Arc<Self>, is_acquire: bool, rest: BoxFuture<'static, ()>) {
+        let kind = usize::from(is_acquire);
+        if self.is_followed[kind].swap(true, Ordering::Relaxed) {
+            return;
+        }
+        let following = Following { member: Arc::clone(self), kind };
+        self.io.spawn(Box::pin(async move {
+            rest.await;
+            drop(following);
+        }));
+    }
+
+    fn report(&self, change: Option<HealthChange>) {
+        match change {
+            Some(HealthChange::Stopped(error)) => MemberTelemetry::stopped(&self.address, &error),
+            Some(HealthChange::Returned) => MemberTelemetry::returned(&self.address),
+            None => return,
+        }
+        self.telemetry.set_failing(|| lock(&self.health).has_stopped());
+    }
+}
+
+/// Lets the next request be followed, also if the task ends with its runtime.
+struct Following {
+    member: Arc<Member>,
+    kind: usize,
+}
+
+impl Drop for Following {
+    fn drop(&mut self) {
+        self.member.is_followed[self.kind].store(false, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,102 @@
+//! The backend for a quorum: several independent servers, each of which gets every operation.
+
+mod connection;
+mod member;
+mod routes;
+mod vote;
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use self::{
+    connection::QuorumConnection,
+    member::{Member, Members},
+};
+use super::{
+    backend::{Backend, ConnectionRole, SharedConnection},
+    concurrent::join_all,
+    io::{BoxFuture, Io},
+};
+use crate::{
+    BackendError, BackendErrorKind,
+    op::{MemberSet, PubSubChannel},
+    proto::{OnInvalidation, Quorum},
+};
+
+/// Independent servers, of which a quorum must agree.
+pub struct QuorumBackend(Arc<Members>);
+
+impl QuorumBackend {
+    /// Creates the backend of these members.
+    #[must_use]
+    pub fn new(backends: Vec<Arc<dyn Backend>>, quorum: Quorum, io: Arc<dyn Io>) -> Self {
+        let all = backends.into_iter().map(|it| Member::new(it, Arc::clone(&io))).collect();
+        Self(Arc::new(Members { all, quorum, io }))
+    }
+
+    fn for_caller(&self, role: ConnectionRole, asked: MemberSet) -> SharedConnection {
+        Arc::new(QuorumConnection::new(Arc::clone(&self.0), role, asked))
+    }
+}
+
+impl Backend for QuorumBackend {
+    fn connection(
+        &self,
+        role: ConnectionRole,
+        _timeout: Duration,
+    ) -> BoxFuture<'_, Result<SharedConnection, BackendError>> {
+        Box::pin(std::future::ready(Ok(self.for_caller(role, MemberSet::ALL))))
+    }
+
+    fn open_connection(&self, role: ConnectionRole) -> Option<SharedConnection> {
+        Some(self.for_caller(role, MemberSet::ALL))
+    }
+
+    fn connection_to(&self, members: MemberSet) -> Option<SharedConnection> {
+        Some(self.for_caller(ConnectionRole::Background, members))
+    }
+
+    fn subscribe(
+        &self,
+        _channel: PubSubChannel,
+        _on_invalidation: OnInvalidation,
+    ) -> BoxFuture<'_, Result<SharedConnection, BackendError>> {
+        let text = "no one server of a quorum knows when a lock is free";
+        Box::pin(std::future::ready(Err(BackendError::new(BackendErrorKind::Unsupported, text))))
+    }
+
+    fn is_quorum(&self) -> bool {
+        true
+    }
+
+    fn members(&self) -> Option<(Quorum, Vec<&dyn Backend>)> {
+        Some((self.0.quorum, self.0.all.iter().map(|member| &*member.backend).collect()))
+    }
+
+    fn ensure_connected(&self) -> BoxFuture<'_, Result<(), BackendError>> {
+        Box::pin(async move {
+            let members = &self.0;
+            let connecting = members.all.iter().map(|member| member.backend.ensure_connected());
+            let connected = members.all.iter().zip(join_all(connecting.collect()).await);
+            let errors: Vec<BackendError> = connected
+                .filter_map(|(member, outcome)| Some(outcome.err()?.at_address(&member.address)))
+                .collect();
+            // A wrong configuration stays wrong, but a member that is away may come back.
+            match errors.iter().find(|error| error.kind() == BackendErrorKind::Config) {
+                Some(error) => Err(error.clone()),
+                None => members.quorum.tolerates(&errors),
+            }
+        })
+    }
+
+    fn address(&self) -> String {
+        let addresses: Vec<&str> =
+            self.0.all.iter().map(|member| member.address.as_str()).collect();
+        format!("{} of {}", self.0.quorum.needed(), addresses.join(", "))
+    }
+}
+
+impl fmt::Debug for QuorumBackend {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "QuorumBackend({})", self.address())
+    }
+}

@@ -1,0 +1,218 @@
+//! [`MemberHealth`]: what the replies of one member say about its next votes.
+//!
+//! Health decides how long a decided vote waits for the member, and what the operator is told. It
+//! never decides who is asked or counted: a member that has just returned may be needed at once.
+
+use std::time::Duration;
+
+use crate::{
+    BackendError, BackendErrorKind,
+    op::{Op, Response},
+    time::Timestamp,
+};
+
+/// The time after which a fault counts. One lost reply fails the requests on its connection for up
+/// to 1.3 s by default, until the client has replaced that connection.
+const LASTING: Duration = Duration::from_secs(2);
+
+/// The number of won votes in a row that a member must miss to count as distant.
+const MISSED_GRANTS: u32 = 3;
+
+/// The first and the longest time for which a member that flaps must work before it has returned.
+const FIRST_PROBATION: Duration = Duration::from_secs(4);
+const LONGEST_PROBATION: Duration = Duration::from_secs(300);
+
+/// Whether a decided vote waits for a member's reply.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Awaited {
+    #[default]
+    Always,
+    /// The member refuses some requests. That takes no time, but its next connection may.
+    IfConnected,
+    /// The member is away, loads its data, or is too distant for this request.
+    Never,
+}
+
+/// A change that the operator is told of.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum HealthChange {
+    Stopped(BackendError),
+    Returned,
+}
+
+/// The success that shows a fault to be over.
+///
+/// Not every reply does. A replica answers the release of a key that it lacks, a full server renews
+/// keys, and a user without `DEL` gets grants.
+#[derive(Clone, Copy, Debug)]
+enum Proof {
+    Reply,
+    Write,
+    Grant,
+    Release,
+}
+
+impl Proof {
+    /// Returns the proof that ends the `error` of `op`.
+    fn against(op: &Op, error: &BackendError) -> Self {
+        use BackendErrorKind::{Auth, NotReady, OutOfMemory, Timeout, Unreachable};
+        match op {
+            _ if matches!(error.kind(), Unreachable | Timeout | Auth | NotReady) => Self::Reply,
+            Op::Acquire { .. } if error.is_denied() || error.kind() == OutOfMemory => Self::Grant,
+            Op::Release { .. } | Op::ReleaseBatch(_) if error.is_denied() => Self::Release,
+            _ => Self::Write,
+        }
+    }
+
+    const fn given_by(response: &Response) -> &'static [Self] {
+        match response {
+            // A server refuses a write before it looks at the key, so "busy" counts too.
+            Response::Granted | Response::AlreadyHeld | Response::Busy => {
+                &[Self::Reply, Self::Write, Self::Grant]
+            }
+            Response::Released => &[Self::Reply, Self::Write, Self::Release],
+            Response::Renewed | Response::Retained => &[Self::Reply, Self::Write],
+            _ => &[Self::Reply],
+        }
+    }
+}
+
+/// Failures in a row, without their proof in between.
+#[derive(Clone, Copy, Debug)]
+struct Fault {
+    /// The times at which the first of these requests was sent, and at which it failed.
+    first_sent: Timestamp,
+    first_failed: Timestamp,
+    is_lasting: bool,
+}
+
+/// What the operator was last told.
+#[derive(Clone, Copy, Debug, Default)]
+enum Reported {
+    #[default]
+    Nothing,
+    /// The member does not vote. It has worked again since `works_since`, which is too short.
+    Stopped {
+        works_since: Option<Timestamp>,
+    },
+    Returned(Timestamp),
+}
+
+/// The health of one member of a quorum.
+#[derive(Debug, Default)]
+pub(crate) struct MemberHealth {
+    /// The present faults, by their [`Proof`].
+    faults: [Option<Fault>; 4],
+    /// The number of won votes in a row that have ended before the member's reply.
+    missed_grants: u32,
+    reported: Reported,
+    /// The time for which the member must work before it has returned. Each relapse lengthens it.
+    probation: Duration,
+}
+
+impl MemberHealth {
+    /// Returns whether a decided vote on `op` waits for this member.
+    pub(crate) fn awaited(&self, op: &Op) -> Awaited {
+        let is_lasting = |fault: &Option<Fault>| fault.is_some_and(|it| it.is_lasting);
+        // The lease manager repeats a release. A renewal must learn that the member lacks the key,
+        // and a lost acquire needs the acknowledgement of its rollback.
+        let is_release = matches!(op, Op::Release { .. } | Op::ReleaseBatch(_));
+        let is_distant = self.missed_grants >= MISSED_GRANTS;
+        if is_lasting(&self.faults[Proof::Reply as usize]) || (is_release && is_distant) {
+            Awaited::Never
+        } else if self.faults.iter().any(is_lasting) {
+            Awaited::IfConnected
+        } else {
+            Awaited::Always
+        }
+    }
+
+    /// Returns whether the operator was last told that the member does not vote.
+    pub(crate) const fn has_stopped(&self) -> bool {
+        matches!(self.reported, Reported::Stopped { .. })
+    }
+
+    /// Records a won vote, and whether it has ended before this member's reply.
+    pub(crate) const fn on_won(&mut self, has_missed: bool) {
+        self.missed_grants = if has_missed { self.missed_grants.saturating_add(1) } else { 0 };
+    }
+
+    /// Records that a request which began at `sent` has got no connection.
+    pub(crate) fn on_no_connection(
+        &mut self,
+        error: &BackendError,
+        sent: Timestamp,
+        now: Timestamp,
+    ) -> Option<HealthChange> {
+        self.on_failure(Proof::Reply, error, sent, now)
+    }
+
+    /// Records the member's reply to `op`, which began at `sent`.
+    pub(crate) fn on_reply(
+        &mut self,
+        op: &Op,
+        reply: &Result<Response, BackendError>,
+        sent: Timestamp,
+        now: Timestamp,
+    ) -> Option<HealthChange> {
+        let parts = match reply {
+            Ok(Response::Batch(parts)) => parts.as_slice(),
+            reply => std::slice::from_ref(reply),
+        };
+        let mut failure = None;
+        for part in parts {
+            let proofs = match part {
+                Ok(response) => Proof::given_by(response),
+                // That concerns one key, and not the member.
+                Err(error) if error.kind() == BackendErrorKind::WrongType => &[Proof::Reply],
+                Err(error) => {
+                    failure = Some(error);
+                    continue;
+                }
+            };
+            proofs.iter().for_each(|&proof| self.faults[proof as usize] = None);
+        }
+        match failure {
+            Some(error) => self.on_failure(Proof::against(op, error), error, sent, now),
+            None => self.on_success(now),
+        }
+    }
+
+    fn on_failure(
+        &mut self,
+        proof: Proof,
+        error: &BackendError,
+        sent: Timestamp,
+        now: Timestamp,
+    ) -> Option<HealthChange> {
+        let Some(fault) = &mut self.faults[proof as usize] else {
+            let fault = Fault { first_sent: sent, first_failed: now, is_lasting: false };
+            self.faults[proof as usize] = Some(fault);
+            return None;
+        };
+        // Requests that were under way together fail together, so they count as one.
+        fault.is_lasting |= sent >= fault.first_failed && now.since(fault.first_sent) >= LASTING;
+        if !fault.is_lasting {
+            return None;
+        }
+        let stopped = Reported::Stopped { works_since: None };
+        self.probation = match std::mem::replace(&mut self.reported, stopped) {
+            Reported::Stopped { .. } => return None,
+            Reported::Returned(at) if now.since(at) < LONGEST_PROBATION => {
+                (self.probation * 4).clamp(FIRST_PROBATION, LONGEST_PROBATION)
+            }
+            Reported::Returned(_) | Reported::Nothing => Duration::ZERO,
+        };
+        Some(HealthChange::Stopped(error.clone()))
+    }
+
+    fn on_success(&mut self, now: Timestamp) -> Option<HealthChange> {
+        let Reported::Stopped { works_since } = &mut self.reported else { return None };
+        let has_fault = self.faults.iter().any(Option::is_some);
+        if has_fault || now.since(*works_since.get_or_insert(now)) < self.probation {
+            return None;
+        }
+        self.reported = Reported::Returned(now);
+        Some(HealthChange::Returned)
+    }
+}
