@@ -1,6 +1,6 @@
 //! What the manual tells operators to do, each against the fault that it handles.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use redis::{Value, cmd};
 use tairlock_sync::Client;
@@ -83,6 +83,67 @@ fn larger_quorum_survives_a_server_that_forgets() -> anyhow::Result<()> {
         let guard = runtime
             .block_on(async { builder.build().await?.lock(asynchronous).try_acquire().await })?;
         assert_eq!(guard.is_some(), has_second_holder);
+    }
+    Ok(())
+}
+
+/// Returns whether a client of each list can hold one lock at once. The first holder gets each set of
+/// servers that a race can leave to it, because other votes occupy the rest for a moment.
+fn have_two_holders(servers: &BTreeMap<char, Server>, lists: [&str; 2]) -> anyhow::Result<bool> {
+    let connect = |list: &str| {
+        let builder = Client::builder().quorum(list.chars().map(|name| servers[&name].url()));
+        builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT).build()
+    };
+    let clients = [connect(lists[0])?, connect(lists[1])?];
+    let mut links: Vec<_> = servers.values().map(Server::cli).collect();
+    let mut grants = 0;
+    for (first, second) in [(0, 1), (1, 0)] {
+        for occupied in 0..1 << links.len() {
+            let key = format!("{lists:?} {first} {occupied}");
+            let mut on_occupied = |command: &redis::Cmd| {
+                let links = links.iter_mut().enumerate();
+                links
+                    .filter(|(at, _)| occupied >> at & 1 == 1)
+                    .try_for_each(|it| command.exec(it.1))
+            };
+            on_occupied(cmd("SET").arg((&key, "a vote")))?;
+            let Some(_guard) = clients[first].lock(&key).ttl(TTL).try_acquire()? else { continue };
+            grants += 1;
+            on_occupied(cmd("DEL").arg(&key))?;
+            if clients[second].lock(&key).ttl(TTL).try_acquire()?.is_some() {
+                return Ok(true);
+            }
+        }
+    }
+    assert!(grants > 0, "{lists:?}");
+    Ok(false)
+}
+
+#[test]
+fn quorum_that_changes_by_one_server_in_each_rollout_has_one_holder() -> anyhow::Result<()> {
+    let start = |name| (name, Server::redis7().start().expect("a server"));
+    let mut servers: BTreeMap<_, _> = "ABCD".chars().map(start).collect();
+    assert!(have_two_holders(&servers, ["ABC", "ABD"])?, "a swap in one rollout is unsafe");
+    for lists in [["ABC", "ABCD"], ["ABCD", "ABD"]] {
+        assert!(!have_two_holders(&servers, lists)?, "{lists:?}");
+    }
+
+    // The server that is replaced is usually dead, and locks must work in each rollout.
+    servers.get_mut(&'C').expect("a server").kill();
+    let [old, both, new] = ["ABC", "ABCD", "ABD"].map(|list| {
+        let builder = Client::builder().quorum(list.chars().map(|name| servers[&name].url()));
+        builder.response_timeout(HANG_TIMEOUT).build_lazy().expect("a client")
+    });
+    let rollouts = [(&old, &both), (&both, &old), (&both, &new), (&new, &both)];
+    for (number, (holder, other)) in rollouts.into_iter().enumerate() {
+        let key = format!("beside a dead server {number}");
+        let _guard = holder.lock(&key).ttl(TTL).try_acquire()?.expect("a free lock");
+        assert!(other.lock(&key).try_acquire()?.is_none());
+    }
+
+    servers.extend("CEF".chars().map(start));
+    for lists in [["ABCDE", "ABCDEF"], ["ABCDEF", "ABCDF"]] {
+        assert!(!have_two_holders(&servers, lists)?, "{lists:?}");
     }
     Ok(())
 }
