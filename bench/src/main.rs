@@ -145,8 +145,7 @@ fn compare(
         let job = process::Job { title: scenario.title.clone(), subject, urls: urls.clone() };
         let start = |program: Command| {
             let mut process = Process::start(program, &job)?;
-            // Opens the remaining connections, and loads scripts.
-            process.run(time / 2).context(subject.name()).map(|_| process)
+            process.run(scenario.warm_up(time)).context(subject.name()).map(|_| process)
         };
         let callers = start(Command::new(env::current_exe()?))?;
         let other =

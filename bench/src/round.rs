@@ -60,9 +60,12 @@ impl<'a> Callers<'a> {
         scenario: &'a Scenario,
         urls: &'a [String],
     ) -> Result<Self> {
+        let running = &urls[..urls.len() - scenario.dead];
+        // The bare commands are the floor, so they lose no time with a dead server.
+        let listed = if subject == Subject::Bare { running } else { urls };
         let clients =
-            try_join_all((0..scenario.clients).map(|_| subject.connect(urls, TTL))).await?;
-        let callers = Self { subject, scenario, urls, clients };
+            try_join_all((0..scenario.clients).map(|_| subject.connect(listed, TTL))).await?;
+        let callers = Self { subject, scenario, urls: running, clients };
         callers.clients[0].prepare(&callers.key(0), scenario.mode).await?;
         Ok(callers)
     }

@@ -26,6 +26,8 @@ pub(crate) struct Scenario {
     pub(crate) subjects: Vec<Subject>,
     pub(crate) server: Kind,
     pub(crate) nodes: usize,
+    /// The number of those servers that are killed before the clients start.
+    pub(crate) dead: usize,
     pub(crate) clients: usize,
     /// The callers of all clients together.
     pub(crate) callers: usize,
@@ -53,8 +55,15 @@ impl Scenario {
         }
     }
 
+    /// Returns the time for which callers run before the first round of this `length`. They open
+    /// their remaining connections, load scripts, and learn which servers are dead.
+    pub(crate) fn warm_up(&self, length: Duration) -> Duration {
+        if self.dead == 0 { length / 2 } else { Duration::from_secs(3) }
+    }
+
     pub(crate) fn start_servers(&self) -> Result<Servers> {
-        let servers = Servers::start(self.server, self.nodes)?;
+        let mut servers = Servers::start(self.server, self.nodes)?;
+        servers.kill_last(self.dead)?;
         if self.round_trip.is_zero() { Ok(servers) } else { servers.at_distance(self.round_trip) }
     }
 }
@@ -67,6 +76,7 @@ fn own_keys(title: impl Into<String>, callers: usize, subjects: &[Subject]) -> S
         subjects: subjects.to_vec(),
         server: Kind::Redis7,
         nodes: 1,
+        dead: 0,
         clients: 1,
         callers,
         is_contended: false,
@@ -142,6 +152,15 @@ fn free_locks() -> Vec<Scenario> {
         Scenario {
             nodes: 3,
             ..own_keys("A task on a quorum of three", 1, &[Bare, Tairlock, Rslock(Defaults)])
+        },
+        Scenario {
+            nodes: 3,
+            dead: 1,
+            ..own_keys(
+                "A task on a quorum with a dead member",
+                1,
+                &[Bare, Tairlock, Rslock(Defaults)],
+            )
         },
         Scenario { nodes: 3, ..own_keys("A thread on a quorum of three", 1, &blocking) },
         Scenario { nodes: 0, ..own_keys("In memory", 1, &[Tairlock, Attribute, TairlockSync]) },

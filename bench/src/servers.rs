@@ -98,6 +98,15 @@ impl Servers {
         Ok(servers)
     }
 
+    /// Kills the last `count` servers, whose addresses stay in the list.
+    pub(crate) fn kill_last(&mut self, count: usize) -> Result<()> {
+        for mut process in self.processes.split_off(self.processes.len() - count) {
+            process.kill()?;
+            process.wait()?;
+        }
+        Ok(())
+    }
+
     /// Replaces the address of each server by that of a relay, which delays its replies by `round_trip`.
     pub(crate) fn at_distance(mut self, round_trip: Duration) -> Result<Self> {
         self.urls.clear();
