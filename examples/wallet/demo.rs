@@ -8,15 +8,18 @@ mod service;
 use anyhow::Result;
 use tairlock::Client;
 
-use self::service::{bank::Bank, serve};
+use self::service::{bank::Bank, log_in_background, serve};
 
 fn main() -> Result<()> {
-    if std::env::var_os("TAIRLOCK_URL").is_some() { service::main() } else { serve_from_memory() }
+    if std::env::var_os("TAIRLOCK_URL").is_some() {
+        return service::main();
+    }
+    let _flush = log_in_background();
+    serve_from_memory()
 }
 
 #[tokio::main]
 async fn serve_from_memory() -> Result<()> {
-    tracing_subscriber::fmt().init();
     tracing::warn!("TAIRLOCK_URL is not set: this instance keeps everything in its memory");
     serve(Client::in_memory(), Bank(Client::in_memory())).await
 }

@@ -10,5 +10,5 @@ mod shop;
 
 pub use bank::Bank;
 pub use config::Args;
-pub use process::{install_telemetry, print_line, shut_down, shutdown_signal};
+pub use process::{log_in_background, print_line, record_metrics, shut_down, shutdown_signal};
 pub use shop::{CheckoutError, Order, Receipt, Report, Shop};

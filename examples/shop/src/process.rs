@@ -8,15 +8,24 @@ use std::{
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use tairlock::Client;
 use tokio::signal::unix::{SignalKind, signal};
+use tracing_appender::non_blocking::WorkerGuard;
 
-/// Logs to standard error, and records metrics for Prometheus.
+/// Logs to standard error without blocking, because the thread that renews locks logs too.
+///
+/// Keep the guard until the runtime has ended. tairlock warns of the work that this end cuts off.
+pub fn log_in_background() -> WorkerGuard {
+    let (log, flush) = tracing_appender::non_blocking(std::io::stderr());
+    tracing_subscriber::fmt().with_writer(log).init();
+    flush
+}
+
+/// Records metrics for Prometheus.
 ///
 /// Call it before the first client is created, because a client describes its metrics then.
 ///
 /// # Errors
 /// If another recorder is installed already.
-pub fn install_telemetry() -> Result<PrometheusHandle, BuildError> {
-    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+pub fn record_metrics() -> Result<PrometheusHandle, BuildError> {
     let times = Matcher::Suffix("_seconds".into());
     let updates = Matcher::Prefix("tairlock_update_".into());
     let metrics = PrometheusBuilder::new()

@@ -16,12 +16,26 @@ use tairlock::Client;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 use tokio::{net::TcpListener, sync::oneshot};
+use tracing_appender::non_blocking::WorkerGuard;
 
 use self::{bank::Bank, recovery::Recovery, routes::routes, wallets::Wallets};
 
+pub(crate) fn main() -> Result<()> {
+    let _flush = log_in_background();
+    serve_from_env()
+}
+
+/// Installs a logger that never blocks, because the thread that renews locks logs too.
+///
+/// Keep the guard until the runtime has ended. tairlock warns of the work that this end cuts off.
+pub(crate) fn log_in_background() -> WorkerGuard {
+    let (log, flush) = tracing_appender::non_blocking(std::io::stdout());
+    tracing_subscriber::fmt().with_writer(log).init();
+    flush
+}
+
 #[tokio::main]
-pub(crate) async fn main() -> Result<()> {
-    tracing_subscriber::fmt().init();
+async fn serve_from_env() -> Result<()> {
     serve(Client::builder().env().build_lazy()?, Bank::from_env()?).await
 }
 

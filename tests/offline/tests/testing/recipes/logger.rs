@@ -2,40 +2,75 @@
 //!
 //! `fmt::init()` hid every warning if `RUST_LOG` named only the service. With the feature
 //! `env-filter`, which any dependency can enable, it also did so without that variable.
+//! `fmt().init()` wrote on the lease thread, so locks expired while nobody read the log.
 
-use std::{env, process::Command};
+use std::{env, future::pending, process::Command, sync::mpsc, thread};
 
-use tairlock::{LossReason, testing::TestStore};
+use tairlock::{Client, LossReason, distributed_lock, testing::TestStore};
+use tokio::sync::oneshot;
 
 use crate::secs;
 
 const PAGE: &str = include_str!("../../../../../docs/tutorial/running.md");
 const IS_SERVICE: &str = "LOGGER_IS_SERVICE";
 
-async fn lose_a_lock() {
-    tracing_subscriber::fmt().init(); // tairlock logs through `tracing`.
+fn main() -> anyhow::Result<()> {
+    let (log, _flush) = tracing_appender::non_blocking(std::io::stdout());
+    tracing_subscriber::fmt().with_writer(log).init();
+    serve()
+}
+
+/// Loses one lock while the output is blocked, and ends while a body holds another.
+#[tokio::main(flavor = "current_thread")]
+async fn serve() -> anyhow::Result<()> {
+    let (blocked, is_blocked) = oneshot::channel();
+    let (unblock, is_unblocked) = mpsc::channel();
+    thread::spawn(move || {
+        let _output = std::io::stdout().lock();
+        _ = blocked.send(());
+        _ = is_unblocked.recv_timeout(secs(60));
+        // The receiver goes first, so that a call which has waited for the output finds it gone.
+        drop(is_unblocked);
+    });
+    is_blocked.await?;
     let store = TestStore::new();
-    let _guard = store.run(store.client().lock("lock:job").acquire()).await.unwrap();
+    let _guard = store.run(store.client().lock("lock:job").acquire()).await?;
     store.lose("lock:job", LossReason::Unreachable);
     store.advance(secs(1)).await;
+    unblock.send(()).expect("the warning does not wait for the output");
+
+    let (begun, has_begun) = oneshot::channel();
+    tokio::spawn(hang(Client::in_memory(), begun));
+    Ok(has_begun.await?)
+}
+
+#[distributed_lock(key = "lock:cut-off", using = client, on_cancel = finish)]
+async fn hang(client: Client, begun: oneshot::Sender<()>) -> anyhow::Result<()> {
+    _ = begun.send(());
+    pending().await
 }
 
 /// A process has only one logger, so the test runs itself again.
-#[tokio::test]
-async fn lost_lock_is_logged_whatever_rust_log_says() {
+#[test]
+fn warnings_are_logged_without_blocking_and_to_the_end_whatever_rust_log_says() {
     if env::var_os(IS_SERVICE).is_some() {
-        return lose_a_lock().await;
+        return main().unwrap();
     }
-    let test = "recipes::logger::lost_lock_is_logged_whatever_rust_log_says";
+    let test = "warnings_are_logged_without_blocking_and_to_the_end_whatever_rust_log_says";
     for filter in [None, Some("shop=debug")] {
         let mut service = Command::new(env::current_exe().unwrap());
-        service.args(["--exact", test, "--nocapture"]).env(IS_SERVICE, "1");
+        service.args([test, "--nocapture"]).env(IS_SERVICE, "1");
         service.env_remove("RUST_LOG").envs(filter.map(|filter| ("RUST_LOG", filter)));
-        let log = String::from_utf8(service.output().unwrap().stdout).unwrap();
-        let has_warning = log.lines().any(|it| it.contains("WARN") && it.contains("lock:job"));
-        assert!(has_warning, "{filter:?}: {log}");
+        let output = service.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let log = String::from_utf8(output.stdout).unwrap();
+        for warning in ["lease lost", "the end of a runtime cut off a body"] {
+            let is_logged = log.lines().any(|it| it.contains("WARN") && it.contains(warning));
+            assert!(is_logged, "{filter:?}: {warning}: {log}");
+        }
     }
     // `cargo tidy` compares only excerpts, and the page has a whole program.
-    let line = PAGE.lines().find(|line| line.contains("tracing_subscriber")).unwrap();
-    assert!(include_str!("logger.rs").contains(line), "the page has another logger: {line}");
+    let start = PAGE.find("\nfn main()").expect("a `main` outside of the runtime");
+    let function = PAGE[start..].split_inclusive("\n}\n").next().unwrap();
+    assert!(include_str!("logger.rs").contains(function), "the page has another logger");
 }
