@@ -60,7 +60,7 @@ impl ConfirmTelemetry {
                     server = server(),
                     replicas,
                     all,
-                    "the primary has more replicas than `confirm` counts, so a failover can repeat work; `tairlock doctor` prints the setting"
+                    "the primary has more replicas than `confirm` counts, so a failover can repeat work; if all of them stay, deploy the setting that `tairlock doctor` prints; keep the number while a replica is being replaced, because a number that is too high can stop all locks"
                 );
             }
         }

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use tairlock_sync::{Client, ClientBuilder, Confirm};
+use tairlock_core::driver::redis::deployment::parse_confirm;
+use tairlock_sync::{Client, ClientBuilder, Confirm, Error};
 use tairlock_tests::{
     HANG_TIMEOUT, Server,
     deployment::{Cluster, Replicated, Sentinels, await_acks},
+    proxy::Profile,
     real_time::wait_until,
     tair_instance::{Architecture, TairInstance},
 };
@@ -79,13 +81,45 @@ fn failover_without_confirm_is_logged_once_for_each_client() {
         let builder = tairlock::Client::builder().sentinel("main", sentinels.urls());
         let builder = builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
         let client = builder.build().await.expect("a client");
-        let run = client.once("run").run(async |_| Ok::<_, tairlock::Error>(1)).await;
+        let run = client.once("run").run(async |_| Ok::<_, Error>(1)).await;
         assert_eq!((run.expect("a result"), warnings("run")), (1, 1));
         let kit = tairlock::testing::TestStore::new();
         kit.replicate();
         drop(kit.client().lock("kit").acquire().await.expect("a lock"));
     });
     assert_eq!(recorder::store().with_message("`confirm` is not set").len(), 4);
+    follow_the_advice_on_a_cluster_without_wait();
+}
+
+/// On ElastiCache Serverless, the manual's setting caused the warning, and the doctor printed none.
+fn follow_the_advice_on_a_cluster_without_wait() {
+    const PAGE: &str = include_str!("../../../docs/guide/hosted-servers.md");
+
+    let cluster = Cluster::proxied(Server::redis7).expect("a cluster");
+    for proxy in cluster.proxies() {
+        proxy.set_profile(Profile::Serverless).expect("a profile");
+    }
+    let builder = || Client::builder().cluster(cluster.urls());
+    let warnings = |client: &Client, key: &str| {
+        drop(client.lock(key).wait(HANG_TIMEOUT).acquire().expect("a lock"));
+        recorder::store().recorded("`confirm` is not set", key).len()
+    };
+    let unset = build(builder());
+    assert_eq!(warnings(&unset, "serverless"), 1);
+    let report = unset.doctor().expect("a report").to_string();
+    let line = PAGE.lines().find(|it| it.starts_with("- On Serverless")).expect("a line");
+    for (key, advice) in [("by-the-page", line), ("by-the-doctor", &report)] {
+        let (_, rest) = advice.split_once("TAIRLOCK_CONFIRM=").expect(advice);
+        let value = rest.split([' ', '`']).next().expect("a value");
+        let client = build(builder().confirm(parse_confirm(value).expect("a setting")));
+        assert_eq!(warnings(&client, key), 0, "{advice}");
+        let value = client.versioned::<u32>(key).default(0).timeout(HANG_TIMEOUT);
+        let add = |count: &mut u32| {
+            *count += 1;
+            Ok::<_, Error>(())
+        };
+        value.update(add).expect("an update");
+    }
 }
 
 #[test]
@@ -146,6 +180,9 @@ fn added_replica_is_logged_once_and_alerts() {
     let client = build(Client::builder().cluster(cluster.urls()).confirm(Confirm::replicas(1)));
     drop(client.lock("added").wait(HANG_TIMEOUT).acquire().expect("a lock"));
     assert_eq!(logged(), 6);
+    // An operator who raised the number during a replacement stopped all locks.
+    let condition = "keep the number while a replica is being replaced";
+    assert_eq!(recorder::store().with_message(condition).len(), 6);
     assert_alerts(&scrape::text(), "tairlock_undercounted", UNCOUNTED);
 }
 
