@@ -200,7 +200,8 @@ impl ClientBuilder {
     ///
     /// The client logs a warning if it finds more replicas than the number counts. Under sentinels,
     /// or in a cluster with replicas, it also warns once of a lock for which nobody has chosen
-    /// `confirm`. Pass [`Confirm::none()`](Confirm::none) to accept that risk.
+    /// `confirm`. Pass [`Confirm::none()`](Confirm::none) to accept that risk. Either warning can
+    /// be missing, so also run the doctor.
     ///
     /// The setting also covers the records of `once` and of idempotent requests, and the values
     /// that their bodies write through this client. To confirm all other writes of values too, set
@@ -234,7 +235,8 @@ impl ClientBuilder {
     ///
     /// The TTL is how long a lock outlives its last renewal, so a crashed holder blocks other
     /// callers for up to this long. Locks cannot be renewed during a failover. Set the TTL to twice
-    /// the longest wait for a failover or a replica, plus 10 s: 130 s for a wait of 60 s.
+    /// the longest pause that a failover or a lost replica causes, plus 10 s: 130 s for a pause of
+    /// 60 s.
     ///
     /// Two options of a lock shorten this TTL. A lock with a shorter `max_hold` uses its `max_hold`
     /// as its TTL, down to 10 s. A lock with `renew(false)` always uses 10 s, because its TTL is

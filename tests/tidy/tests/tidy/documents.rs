@@ -1,8 +1,9 @@
-//! The Markdown pages name only files and tests that exist, and quote tests as they are.
+//! The Markdown pages name only files and tests that exist, quote tests as they are, and give
+//! advice that agrees with the reference.
 
 use tairlock_tidy::{
-    files::{File, files, has_word, root},
-    tables::{code_spans, tables},
+    files::{File, files, has_word, published, root},
+    tables::{code_spans, rows, tables},
 };
 
 /// The texts between backticks, with their lines, outside of code blocks.
@@ -136,4 +137,61 @@ fn code_is_found_between_backticks_and_not_in_blocks() {
     let page = "See `Lock` and `a/b.rs`.\n```rust\nlet `x` = 1;\n```\n`end`\n";
     assert_eq!(code(page), [(1, "Lock"), (1, "a/b.rs"), (5, "end")]);
     assert_eq!(expanded("a/{b,c}.rs"), ["a/b.rs", "a/c.rs"]);
+}
+
+/// Returns the number that follows `words` in `text`.
+fn number_after(text: &str, words: &str) -> u32 {
+    let (_, rest) = text.split_once(words).expect(words);
+    let digits: String = rest.chars().take_while(char::is_ascii_digit).collect();
+    digits.parse().expect(words)
+}
+
+/// With 10 s for every deployment, calls failed, and the probe took all instances offline.
+#[test]
+fn checklist_outlasts_the_pause_of_each_deployment() {
+    let page = |name| std::fs::read_to_string(root().join("docs").join(name)).expect(name);
+    let checklist = page("guide/checklist.md");
+    let deployments = page("guide/deployments.md");
+    let production = page("tutorial/production.md");
+    let tair = page("guide/tair.md");
+    let split_vote = number_after(&production, "the failover then takes about ");
+    let silent_replica = number_after(&production, "\nrepl-timeout ");
+    let node_timeouts = number_after(&deployments, "twice `cluster-node-timeout`: ");
+    let grace = number_after(&deployments, "TAIRLOCK_CONFIRM=degrading:1:");
+    let switchover = number_after(&tair, "up to 30 s, and ");
+    // A call is promised to outlast a missing replica only for this share of its time.
+    let percent = number_after(&page("reference/reliability.md"), "It may be away for ");
+    let period = number_after(&checklist, "periodSeconds: ");
+    let rows = rows(&checklist);
+    for (deployment, failover, lost_replica) in [
+        ("sentinels", split_vote, silent_replica),
+        ("cluster", node_timeouts, node_timeouts),
+        ("one endpoint", grace, grace),
+        ("Tair", switchover, switchover),
+    ] {
+        let row = rows.iter().find(|row| row[0].contains(deployment)).expect(deployment);
+        let wait = number_after(row[1], "");
+        assert!(wait > failover && wait * percent >= lost_replica * 100, "{row:?}");
+        // The first of the failures can come at the very start of the pause.
+        let tolerated = (number_after(row[2], "") - 1) * period;
+        assert!(tolerated >= wait, "{row:?}");
+    }
+}
+
+/// A logger that wrote on the lease thread let locks expire while nobody read its output.
+#[test]
+fn pages_and_examples_log_in_the_background() {
+    let mut sources = files("", ".md");
+    sources.extend(["examples", "integrations"].into_iter().flat_map(|it| files(it, ".rs")));
+    sources.extend(published());
+    let mut count = 0;
+    for file in sources.iter().filter(|it| it.name() != "UPGRADING.md") {
+        let lines: Vec<_> = file.text.lines().collect();
+        for pair in lines.windows(2).filter(|it| it[1].contains("tracing_subscriber::fmt")) {
+            count += 1;
+            let has_worker = pair[0].contains("flush) = tracing_appender::non_blocking(");
+            assert!(has_worker && pair[1].contains(".with_writer(log)"), "{}", file.path);
+        }
+    }
+    assert!(count >= 5, "{count}");
 }
