@@ -120,6 +120,7 @@ mod tests {
 
     #[test]
     fn payload_fits_into_a_label() {
+        assert!(payload_label("p").is_ok());
         let longest = "p".repeat(MAX_PAYLOAD);
         assert_eq!(payload_label(&longest).unwrap().text().unwrap().len(), Label::MAX_LEN);
         for payload in ["", "a\nb", &format!("{longest}p")] {

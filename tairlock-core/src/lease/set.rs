@@ -314,10 +314,12 @@ mod tests {
     }
 
     #[test]
-    fn endless_list_of_unknown_length_is_refused() {
+    fn list_is_refused_only_above_a_million_locks() {
         let lock = options("k", None);
         let error = LockSet::new(std::iter::from_fn(|| Some(lock.clone()))).unwrap_err();
         assert!(matches!(error, Error::Config(ConfigError::OverLimit { max: 1_000_000, .. })));
+        let longest = LockSet::new(std::iter::repeat_n(lock, 1_000_000)).unwrap();
+        assert_eq!(longest.locks().len(), 1);
     }
 
     #[test]

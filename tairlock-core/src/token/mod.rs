@@ -237,6 +237,7 @@ mod tests {
         let longest = Label::new(&"l".repeat(Label::MAX_LEN)).unwrap();
         assert!(Token::generate(&longest).as_bytes().len() <= Token::MAX_LEN);
         assert_eq!(Token::generate(&Label::none()).as_bytes().len(), 36);
+        assert_eq!(Label::new("l").unwrap().text(), Some("l"));
         assert!(Label::new("").is_err() && Label::new("a\nb").is_err());
         assert!(Label::new(&"l".repeat(Label::MAX_LEN + 1)).is_err());
     }

@@ -22,6 +22,14 @@ fn expiry_ranges_from_1_ms_to_100_years() {
 }
 
 #[test]
+fn update_may_have_one_attempt_and_one_millisecond() {
+    let timeout = Duration::from_millis(1);
+    let least = request().max_attempts(1).unwrap().timeout(timeout).unwrap();
+    assert_eq!((least.attempts, least.timeout), (1, timeout));
+    assert_eq!(request().max_attempts(0).unwrap_err(), ConfigError::ZeroAttempts);
+}
+
+#[test]
 fn initial_version_must_allow_a_change() {
     for version in [1, MAX_VERSION - 1] {
         let first = request().initial_version(version).unwrap().first_version();

@@ -212,6 +212,17 @@ mod tests {
         ] {
             assert_eq!(check(&TTL, source), Ok(Some(millis)), "{source}");
         }
+        let expiry = DurationRange::of_expiry("keep");
+        for (bounds, source, millis) in [
+            (&MAX_HOLD, "\"10ms\"", 10),
+            (&MIN_HOLD, "0", 0),
+            (&MIN_HOLD, "\"24d\"", 24 * 86_400_000),
+            (&POLL_INTERVAL, "\"1ms\"", 1),
+            (&expiry, "\"1ms\"", 1),
+            (&expiry, "\"36525d\"", 36_525 * 86_400_000),
+        ] {
+            assert_eq!(check(bounds, source), Ok(Some(millis)), "{}", bounds.option);
+        }
         assert_eq!(check(&WAIT, "0"), Ok(Some(0)));
         assert_eq!(check(&WAIT, "\"forever\""), Ok(Some(u64::MAX)));
         assert_eq!(check(&WAIT, "\"0s\""), Ok(Some(0)));

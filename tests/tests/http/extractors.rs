@@ -44,6 +44,20 @@ async fn key_is_read_from_the_same_parts_in_both_frameworks() {
 }
 
 #[actix_web::test]
+async fn repeated_header_names_no_lock() {
+    let app = Router::new().route("/", put(async |_: tairlock_axum::Locked<Head>| ()));
+    let request = Request::put("/").header("x-tenant", "a").header("x-tenant", "b");
+    let request = request.body(Body::empty()).unwrap();
+    let response = app.with_state(Client::in_memory()).oneshot(request).await.unwrap();
+    assert_eq!(response.status(), 400);
+
+    let request = TestRequest::put().append_header(("x-tenant", "a"));
+    let request = request.append_header(("x-tenant", "b")).app_data(Client::in_memory());
+    let extracted = tairlock_actix::Locked::<Head>::extract(&request.to_http_request()).await;
+    assert_eq!(extracted.err().expect("no key").status_code(), 400);
+}
+
+#[actix_web::test]
 async fn extractor_without_a_client_is_a_server_error() {
     let request = TestRequest::put().insert_header(("x-tenant", "acme")).to_http_request();
     let rejected =

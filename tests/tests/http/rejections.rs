@@ -183,7 +183,8 @@ async fn custom_rejection_handler_is_used_everywhere() {
     let handler = RejectionHandler::new(|rejection| {
         let problem = Problem::from_rejection(rejection);
         let text = Bytes::from(format!("sorry: {}", problem.kind));
-        hyper::Response::builder().status(418).header("x-own", "1").body(text).expect("a response")
+        let response = hyper::Response::builder().status(418);
+        response.header("x-own", "1").header("x-own", "2").body(text).expect("a response")
     });
     let locks = Client::in_memory();
     let idempotency = Idempotency::new(locks.clone());
@@ -198,8 +199,8 @@ async fn custom_rejection_handler_is_used_everywhere() {
             ("/once", "sorry: idempotency-key-missing"),
         ] {
             let response = with_timeout(post(service.addr, path, &[], "")).await;
-            let custom = response.header("x-own");
-            let expected = (418, Some("1"), body);
+            let custom = response.header_values("x-own");
+            let expected = (418, vec!["1", "2"], body);
             assert_eq!(
                 (response.status, custom, response.body.as_str()),
                 expected,

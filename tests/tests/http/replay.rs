@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use crate::{
     fixtures::Probe,
     http_client::{Connection, Response, SendResult, post, request, try_post},
-    services::{FRAMEWORKS, Framework, Service},
+    services::{FRAMEWORKS, Framework, LINKS, Service},
     with_timeout,
 };
 
@@ -60,6 +60,9 @@ async fn repeated_request_executes_once_and_is_replayed() {
                         first.header(stored),
                         "{framework:?} {stored}"
                     );
+                }
+                for response in [&first, &again] {
+                    assert_eq!(response.header_values("link"), LINKS, "{framework:?}");
                 }
                 // A header that is not selected is not stored.
                 assert_eq!((first.header("x-secret"), again.header("x-secret")), (Some("7"), None));
@@ -188,6 +191,27 @@ async fn large_bodies_are_rejected_or_not_stored() {
         },
     )
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bodies_of_exactly_the_largest_size_are_stored() {
+    // The first response is a stream, and the second one has a known length.
+    for (body, length) in [("long", 3000), ("ok", "thing 1: ok".len())] {
+        for (limit, is_stored) in [(length, true), (length - 1, false)] {
+            for_each_framework(
+                |idempotency| idempotency.request_limit(body.len()).response_limit(limit),
+                async |framework, probe, service| {
+                    let first = once(service, "a", body).await;
+                    assert_eq!(first.body.len(), length, "{framework:?}");
+                    let again = once(service, "a", body).await;
+                    let expected = if is_stored { first.body.as_str() } else { "not-kept" };
+                    assert_eq!(again.kind_or_body(), expected, "{framework:?} {body} {limit}");
+                    assert_eq!(probe.completed(), 1);
+                },
+            )
+            .await;
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

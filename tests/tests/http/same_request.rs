@@ -48,6 +48,24 @@ async fn multipart_boundary_does_not_count() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn each_value_of_a_repeated_authorization_counts() {
+    for framework in FRAMEWORKS {
+        let service = framework.serve(&Probe::new(Client::in_memory())).await;
+        for (one, two, expected) in [
+            ("ada", "bob", "thing 1: ok"),
+            ("ada", "bob", "thing 1: ok"),
+            ("eve", "bob", "other-authorization"),
+            ("ada", "eve", "other-authorization"),
+        ] {
+            let headers =
+                [("idempotency-key", "a"), ("authorization", one), ("authorization", two)];
+            let response = with_timeout(post(service.addr, "/unscoped", &headers, "ok")).await;
+            assert_eq!(response.kind_or_body(), expected, "{framework:?} {one} {two}");
+        }
+    }
+}
+
 /// Release 0.1.3 hashes the bytes alone, and its records have no `content`.
 #[tokio::test(flavor = "multi_thread")]
 async fn releases_agree_on_identical_bytes() {

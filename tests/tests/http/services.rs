@@ -15,6 +15,9 @@ pub(crate) enum Framework {
 
 pub(crate) const FRAMEWORKS: [Framework; 2] = [Framework::Axum, Framework::Actix];
 
+/// The values of `link`, a header that an idempotent handler repeats.
+pub(crate) const LINKS: [&str; 3] = ["</b>", "</a>", "</c>"];
+
 impl Framework {
     /// The paths whose lock is free before the response is sent: one for each way to acquire it.
     pub(crate) const fn lock_paths(self) -> &'static [&'static str] {

@@ -1,4 +1,4 @@
-//! Sizes beyond their limits are refused before anything is sent.
+//! Sizes at their limits are accepted, and larger ones are refused before anything is sent.
 
 use std::{fmt::Debug, iter};
 
@@ -36,6 +36,7 @@ fn huge_quorum_is_refused() {
     assert_over(tairlock_sync::Client::builder().quorum(urls()).build(), text);
     #[cfg(feature = "tokio")]
     assert_over(block_on(tairlock::Client::builder().quorum(urls()).build()), text);
+    assert_eq!(tairlock_core::proto::Quorum::new(1_000, None).expect("a quorum").needed(), 501);
 }
 
 #[test]
@@ -45,4 +46,23 @@ fn huge_pool_is_refused() {
     assert_over(build(u32::MAX), "too many connections in `pool_size`; pass at most 1000000");
     let client = build(1_000_000).expect("a client");
     assert!(client.lock("k").acquire().expect("free").is_held());
+}
+
+#[test]
+fn longest_key_of_once_and_largest_semaphore_work() {
+    let server = tairlock_tests::Server::redis7().start().expect("a server");
+    let builder = tairlock_sync::Client::builder().url(server.url());
+    let timeout = tairlock_tests::HANG_TIMEOUT;
+    let client = builder.connect_timeout(timeout).response_timeout(timeout).build();
+    let client = client.expect("a client");
+
+    let run = |len| client.once("k".repeat(len)).run(|_| Ok::<_, Error>(7_u8));
+    assert_eq!(run(65_522).expect("the key fits"), 7);
+    let refused = run(65_523);
+    assert!(matches!(refused, Err(Error::Config(ConfigError::KeyTooLong { .. }))), "{refused:?}");
+
+    let largest = client.semaphore("permits", u32::MAX);
+    let _most = largest.acquire_many(u32::MAX - 1).expect("they are free");
+    let _last = largest.acquire().expect("one is left");
+    assert!(largest.try_acquire().expect("the server answers").is_none());
 }

@@ -291,8 +291,12 @@ mod tests {
 
     #[test]
     fn key_is_a_string_or_bare_characters() {
+        let longest = "x".repeat(255);
+        let quoted = format!("\"{longest}\"");
         for (value, key) in [
             (&b"a-1"[..], "a-1"),
+            (longest.as_bytes(), &longest),
+            (quoted.as_bytes(), &longest),
             (b"\"a-1\"", "a-1"),
             (b" \"a-1\";x=1; y ", "a-1"),
             (b"\"pay 1\"", "pay 1"),

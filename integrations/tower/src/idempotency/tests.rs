@@ -49,10 +49,10 @@ async fn trailers_are_sent_and_replayed() {
     let idempotency = Idempotency::new(Client::in_memory());
     let service = ServiceBuilder::new().layer(IdempotencyLayer::new(idempotency)).service(
         service_fn(async |_: Request<Body>| {
-            let trailers = HeaderMap::from_iter([(
-                http::HeaderName::from_static("grpc-status"),
-                HeaderValue::from_static("0"),
-            )]);
+            let fields = [("grpc-status", "0"), ("link", "a"), ("link", "b")];
+            let trailers = HeaderMap::from_iter(fields.map(|(name, value)| {
+                (http::HeaderName::from_static(name), HeaderValue::from_static(value))
+            }));
             let body = Body::from("x").with_trailers(ready(Some(Ok(trailers))));
             Ok::<_, Infallible>(Response::new(body))
         }),
@@ -61,6 +61,7 @@ async fn trailers_are_sent_and_replayed() {
         let response = service.clone().oneshot(pay()).await.unwrap();
         let collected = response.into_body().collect().await.unwrap();
         assert_eq!(collected.trailers().unwrap()["grpc-status"], "0");
+        assert_eq!(Vec::from_iter(collected.trailers().unwrap().get_all("link")), ["a", "b"]);
         assert_eq!(collected.to_bytes(), "x");
     }
 }

@@ -21,7 +21,7 @@ use tairlock_actix::{
     mode::{Read, Write},
 };
 
-use super::{Service, streamed};
+use super::{LINKS, Service, streamed};
 use crate::{
     fixtures::{Item, ItemNoWait, Page, Probe, Report, Slug, book, book_by_value, debit_and_book},
     rejections,
@@ -240,6 +240,9 @@ async fn idempotent(
         _ => HttpResponse::Created()
             .insert_header(("location", format!("/things/{nth}")))
             .insert_header(("x-secret", "7"))
+            .append_header(("link", LINKS[0]))
+            .append_header(("link", LINKS[1]))
+            .append_header(("link", LINKS[2]))
             .body(format!("thing {nth}: {body}")),
     }
 }

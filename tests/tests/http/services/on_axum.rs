@@ -7,7 +7,7 @@ use axum::{
     body::Body,
     extract::{FromRef, Path, State},
     http::{StatusCode, request::Parts},
-    response::{IntoResponse, Response},
+    response::{AppendHeaders, IntoResponse, Response},
     routing::{get, post},
 };
 use tairlock::{Client, KeyBuilder, distributed_lock};
@@ -18,7 +18,7 @@ use tairlock_axum::{
 };
 use tokio::net::TcpListener;
 
-use super::{Service, streamed};
+use super::{LINKS, Service, streamed};
 use crate::{
     fixtures::{Item, ItemNoWait, Page, Probe, Report, Slug, book, book_by_value, debit_and_book},
     rejections,
@@ -268,7 +268,10 @@ async fn idempotent(
         "endless" => Body::from_stream(streamed::endless()).into_response(),
         "panic" => panic!("as the test expects"),
         "long" => Body::from_stream(Chunks(streamed::chunks().into_iter())).into_response(),
-        _ => (StatusCode::CREATED, headers, format!("thing {nth}: {body}")).into_response(),
+        _ => {
+            let links = AppendHeaders(LINKS.map(|link| ("link", link)));
+            (StatusCode::CREATED, headers, links, format!("thing {nth}: {body}")).into_response()
+        }
     }
 }
 

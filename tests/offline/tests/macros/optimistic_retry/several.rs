@@ -35,6 +35,37 @@ async fn concurrent_transfers_keep_the_sum() {
     assert!(matches!(error, Error::Config(ConfigError::DuplicateValue { .. })), "{error}");
 }
 
+#[tokio::test]
+async fn function_changes_as_many_as_twelve_values() {
+    #[optimistic_retry(
+        keys = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"],
+        default = 1,
+        using = client
+    )]
+    #[allow(clippy::too_many_arguments, reason = "this is the limit")]
+    async fn sum_up(
+        #[value] a: &mut u8,
+        #[value] b: &mut u8,
+        #[value] c: &mut u8,
+        #[value] d: &mut u8,
+        #[value] e: &mut u8,
+        #[value] f: &mut u8,
+        #[value] g: &mut u8,
+        #[value] h: &mut u8,
+        #[value] i: &mut u8,
+        #[value] j: &mut u8,
+        #[value] k: &mut u8,
+        #[value] l: &mut u8,
+        client: &Client,
+    ) -> LockResult {
+        *l += *a + *b + *c + *d + *e + *f + *g + *h + *i + *j + *k;
+        Ok(())
+    }
+    let client = Client::in_memory();
+    sum_up(&client).await.unwrap();
+    assert_eq!(client.versioned::<u8>("l").read().await.unwrap().unwrap().value, 12);
+}
+
 #[test]
 fn blocking_function_changes_values_of_different_types() {
     #[optimistic_retry(keys = ["several:cart", "several:orders"], using = blocking_client())]
