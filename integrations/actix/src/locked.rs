@@ -71,6 +71,8 @@ pub struct Locked<K, M = Exclusive>(KeptLock<K>, PhantomData<M>);
 /// [`LockKey::options`] sets a [`wait`](tairlock::Lock::wait). Everything else is as with [`Locked`].
 ///
 /// The permit ends before a streamed body begins. To limit the streams, move it into the stream.
+/// It still ends after 5 min, and the stream then goes on without it. For longer streams, raise
+/// [`max_hold`](tairlock::Lock::max_hold) in [`LockKey::options`].
 ///
 /// ```
 /// # use tairlock::KeyBuilder;
@@ -125,15 +127,11 @@ impl<K: LockKey + 'static, M: LockMode<K>> FromRequest for Locked<K, M> {
         let client = client_of(request);
         let locks = RequestLocks::of(request);
         Box::pin(async move {
-            let lock = match (key, client) {
-                (Err(error), _) => Err(error.into()),
-                (_, Err(rejection)) => Err(rejection),
-                (Ok(key), Ok(client)) => {
-                    locks.acquire(RequestLock::acquire_in(&client, key, M::default())).await
-                }
-            };
-            lock.map(|lock| Self(lock, PhantomData))
-                .map_err(|rejection| LockRejection::new(rejection, handler).not_executed())
+            let refuse = |rejection| LockRejection::new(rejection, handler.clone()).not_executed();
+            let key = key.map_err(|error| refuse(error.into()))?;
+            let client = client.map_err(refuse)?;
+            let lock = locks.acquire(RequestLock::extract(&client, key, M::default(), handler));
+            lock.await.map(|lock| Self(lock, PhantomData)).map_err(LockRejection)
         })
     }
 }
@@ -142,9 +140,5 @@ impl<K: LockKey + 'static, M: LockMode<K>> FromRequest for Locked<K, M> {
 fn client_of(request: &HttpRequest) -> Result<Client, Rejection> {
     let shared = request.app_data::<web::Data<Client>>().map(|client| client.get_ref());
     let own = shared.or_else(|| request.app_data::<Client>()).cloned();
-    own.map_or_else(tairlock::default_client, Ok).map_err(|_| {
-        // The client of the request learns only that the service is misconfigured.
-        tairlock::__private::contained(|| tracing::error!("{}", Rejection::ClientMissing));
-        Rejection::ClientMissing
-    })
+    own.map_or_else(tairlock::default_client, Ok).map_err(|_| Rejection::ClientMissing)
 }

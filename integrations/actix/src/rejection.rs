@@ -38,7 +38,7 @@ use tairlock_tower::{Rejection, RejectionHandler, RequestOutcome};
 ///
 /// A retry may repeat work after `lost` and `maybe-committed`, so these two have no `Retry-After`.
 #[derive(Clone, Debug)]
-pub struct LockRejection(tairlock_tower::LockRejection);
+pub struct LockRejection(pub(crate) tairlock_tower::LockRejection);
 
 impl LockRejection {
     /// Responds to `rejection` by `handler`.

@@ -83,6 +83,8 @@ pub struct Locked<K, M = Exclusive>(RequestLock<K>, PhantomData<M>);
 /// **`|_permit: Permit<K>| async move { … }` limits nothing**; [`Locked`] shows the forms that do.
 ///
 /// The permit ends before a streamed body begins. To limit the streams, move it into the stream.
+/// It still ends after 5 min, and the stream then goes on without it. For longer streams, raise
+/// [`max_hold`](tairlock::Lock::max_hold) in [`LockKey::options`].
 ///
 /// ```
 /// # use tairlock::KeyBuilder;
@@ -139,12 +141,11 @@ where
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, LockRejection> {
         let handler = parts.extensions.get::<RejectionHandler>().cloned().unwrap_or_default();
         let params = RawPathParams::from_request_parts(parts, state).await.ok();
-        let key = K::from_request(&AxumRequest { parts, params });
-        let lock = match key {
-            Ok(key) => RequestLock::acquire_in(&Client::from_ref(state), key, M::default()).await,
-            Err(error) => Err(error.into()),
+        let key = match K::from_request(&AxumRequest { parts, params }) {
+            Ok(key) => key,
+            Err(error) => return Err(LockRejection::new(error.into(), handler).not_executed()),
         };
-        lock.map(|lock| Self(lock, PhantomData))
-            .map_err(|rejection| LockRejection::new(rejection, handler).not_executed())
+        let lock = RequestLock::extract(&Client::from_ref(state), key, M::default(), handler).await;
+        lock.map(|lock| Self(lock, PhantomData)).map_err(LockRejection)
     }
 }

@@ -14,7 +14,8 @@ use http::{Request, Response, request::Parts};
 use http_body::Body;
 use tairlock::{
     __private::{
-        Begun, CancelWarning, CancelWatch, Permits, finish_on_cancel, release_checked, run_held,
+        Begun, CancelWarning, CancelWatch, Permits, finish_on_cancel, name_of, release_checked,
+        run_held,
     },
     Client, Lock, LockGuard,
 };
@@ -23,7 +24,7 @@ use tower_service::Service;
 
 use crate::{
     body::LockBody,
-    key::{LockKey, limit_hold, lock_for, lock_in_mode, one_of},
+    key::{LockKey, default_name, limit_hold, lock_for, lock_in_mode, one_of},
     layer_error::LayerError,
     lock_mode::LockMode,
     outer_locks::OuterLocks,
@@ -43,6 +44,9 @@ pub enum ReleaseOn {
     /// When the response's body has ended or is dropped.
     ///
     /// A loss after the response's head does not end the body: the rest is produced without the lock.
+    /// By default, the lease ends after 5 min, so raise [`max_hold`](Lock::max_hold) in the options
+    /// if a body can last longer.
+    ///
     /// The lock does not cover an upgraded connection, such as a WebSocket.
     ResponseBody,
 }
@@ -101,6 +105,8 @@ pub struct LockLayer(LockConfig);
 #[derive(Clone)]
 struct LockConfig {
     lock: Arc<LockFn>,
+    /// The name in the log of a lock that has none, or has lost it to an invalid option.
+    name: &'static str,
     permits: Option<Permits>,
     options: Arc<dyn Fn(Lock) -> Lock + Send + Sync>,
     handler: RejectionHandler,
@@ -126,7 +132,7 @@ impl LockLayer {
         client: Client,
         key: impl Fn(&Parts) -> Option<K> + Send + Sync + 'static,
     ) -> Self {
-        Self::with_lock_fn(move |parts, permits| {
+        Self::with_lock_fn("unnamed", move |parts, permits| {
             Ok(key(parts).map(|key| lock_in_mode(client.lock(key), permits)))
         })
     }
@@ -136,7 +142,7 @@ impl LockLayer {
     /// Route parameters are not available here: use the extractors of axum and actix for those.
     #[track_caller]
     pub fn for_key<K: LockKey>(client: Client) -> Self {
-        Self::with_lock_fn(move |parts, permits| {
+        Self::with_lock_fn(default_name::<K>(), move |parts, permits| {
             Ok(Some(lock_for(&client, &K::from_request(parts)?, permits)))
         })
     }
@@ -162,6 +168,10 @@ impl LockLayer {
     ///
     /// A request that finds no free permit gets 429 `too-many-requests` at once, or after the `wait` in the
     /// [options](Self::options). The last call of `permits` and [`mode`](Self::mode) counts.
+    ///
+    /// Before you change the number, deploy [`adopt_permits(true)`](Lock::adopt_permits) in the
+    /// options. Otherwise a request with the new number gets 500 `other-kind` while one with the
+    /// old number holds a permit.
     pub const fn permits(mut self, permits: u32) -> Self {
         self.0.permits = Some(one_of(permits));
         self
@@ -197,6 +207,7 @@ impl LockLayer {
 
     #[track_caller]
     fn with_lock_fn(
+        name: &'static str,
         lock: impl Fn(&Parts, Option<Permits>) -> Result<Option<Lock>, Rejection>
         + Send
         + Sync
@@ -204,6 +215,7 @@ impl LockLayer {
     ) -> Self {
         Self(LockConfig {
             lock: Arc::new(lock),
+            name,
             permits: None,
             options: Arc::new(|lock| lock),
             handler: RejectionHandler::default(),
@@ -253,13 +265,14 @@ where
         let config = self.config.clone();
         Box::pin(async move {
             let handler = config.handler.clone();
+            let name = config.name;
             let served = match config.on_cancel {
                 OnCancel::Drop => config.serve(ready, request, None).await,
                 OnCancel::Finish => {
                     finish_on_cancel(|begun| config.serve(ready, request, Some(begun))).await
                 }
             };
-            served.or_else(|error| error.into_response(handler))
+            served.or_else(|error| error.into_response(handler, name))
         })
     }
 }
@@ -283,7 +296,8 @@ impl LockConfig {
             return Ok(response.map(LockBody::passthrough));
         };
         let acquired = Box::pin(lock.acquire()).await;
-        let guard = Arc::new(acquired.map_err(|error| LayerError::NotExecuted(error.into()))?);
+        let name = name_of(&lock).unwrap_or(self.name);
+        let guard = Arc::new(acquired.map_err(|error| LayerError::NotAcquired(error, name))?);
         OuterLocks::insert(request.extensions_mut(), &guard);
         if let Some(begun) = begun {
             begun.mark();

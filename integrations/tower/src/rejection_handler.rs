@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::Response;
 use tairlock::{Error, IsConflict, Key};
 
-use crate::{problem::Problem, rejection::Rejection};
+use crate::{problem::Problem, rejection::Rejection, server_error::log_server_error};
 
 type MapFn = dyn Fn(&Rejection) -> Response<Bytes> + Send + Sync;
 
@@ -60,19 +60,27 @@ pub struct LockRejection {
     rejection: Rejection,
     handler: RejectionHandler,
     is_not_executed: bool,
+    /// The name of the lock in the log. An error that a handler returns has none.
+    name: Option<&'static str>,
 }
 
 impl LockRejection {
     /// Responds to `rejection` by `handler`.
     #[must_use]
     pub const fn new(rejection: Rejection, handler: RejectionHandler) -> Self {
-        Self { rejection, handler, is_not_executed: false }
+        Self { rejection, handler, is_not_executed: false, name: None }
     }
 
     /// States that nothing of the request was done, so that a repetition with its `Idempotency-Key` is executed.
     #[must_use]
     pub const fn not_executed(mut self) -> Self {
         self.is_not_executed = true;
+        self
+    }
+
+    /// Sets the name under which a server error is logged.
+    pub(crate) const fn named(mut self, name: &'static str) -> Self {
+        self.name = Some(name);
         self
     }
 
@@ -83,8 +91,12 @@ impl LockRejection {
     }
 
     /// Returns the response. The [`Rejection`] is among its extensions, so that a layer can log it.
+    ///
+    /// If its [`Problem`] has the status 500, the cause is logged, once for each lock's name and
+    /// kind of error.
     #[must_use]
     pub fn response(&self) -> Response<Bytes> {
+        log_server_error(self.name, &self.rejection);
         let mut response = self.handler.respond(&self.rejection);
         response.extensions_mut().insert(self.rejection.clone());
         if self.is_not_executed {

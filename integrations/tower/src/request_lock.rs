@@ -3,14 +3,15 @@
 use std::{fmt, ops::Deref};
 
 use tairlock::{
-    __private::{finish_on_cancel, gate, release_checked, report, run_held},
+    __private::{finish_on_cancel, gate, name_of, release_checked, report, run_held},
     Client, Error, Lease, LockGuard, LossReason,
 };
 
 use crate::{
-    key::{LockKey, limit_hold, lock_for},
+    key::{LockKey, default_name, limit_hold, lock_for},
     lock_mode::{Exclusive, LockMode},
     rejection::Rejection,
+    rejection_handler::{LockRejection, RejectionHandler},
 };
 
 /// A lock that is held while a request is handled, with the [`LockKey`] that was read from the request.
@@ -47,9 +48,26 @@ impl<K: LockKey> RequestLock<K> {
         key: K,
         mode: impl LockMode<K>,
     ) -> Result<Self, Rejection> {
-        let lock = lock_for(client, &key, mode.permits(&key));
-        let guard = limit_hold(lock).acquire().await?;
-        Ok(Self { key, guard })
+        let extracted = Self::extract(client, key, mode, RejectionHandler::default()).await;
+        extracted.map_err(|rejected| rejected.rejection().clone())
+    }
+
+    /// As [`acquire_in`](Self::acquire_in), for the extractors. The rejection has the lock's name.
+    #[doc(hidden)]
+    pub async fn extract(
+        client: &Client,
+        key: K,
+        mode: impl LockMode<K>,
+        handler: RejectionHandler,
+    ) -> Result<Self, LockRejection> {
+        let lock = limit_hold(lock_for(client, &key, mode.permits(&key)));
+        match lock.acquire().await {
+            Ok(guard) => Ok(Self { key, guard }),
+            Err(error) => {
+                let name = name_of(&lock).unwrap_or_else(default_name::<K>);
+                Err(LockRejection::new(error.into(), handler).named(name).not_executed())
+            }
+        }
     }
 }
 

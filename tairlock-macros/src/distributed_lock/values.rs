@@ -165,7 +165,7 @@ impl OptionValue for Mode {
     }
 }
 
-/// `adopt_permits`: a flag of a semaphore, for which `Lock` has no setter.
+/// `adopt_permits`: a flag of a semaphore, whose setter counts only after the permits are set.
 pub(crate) struct AdoptPermits(pub(crate) Expr);
 
 impl OptionValue for AdoptPermits {

@@ -31,7 +31,7 @@ use tairlock_core::macro_support::key::AttributeKey;
 pub use self::{
     hold::hold,
     once::*,
-    permits::{Permits, adopt_permits, with_permits},
+    permits::{Permits, with_permits},
     retry::*,
 };
 use crate::{Client, Error, Lock, LockAll, client::default::default_client};

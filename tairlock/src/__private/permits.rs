@@ -1,6 +1,5 @@
 //! Locks with several holders, for the options `mode` and `permits` of the attribute, and for web handlers.
 
-use tairlock_core::options::LockOptions;
 pub use tairlock_core::token::permits::Permits;
 
 use crate::Lock;
@@ -8,9 +7,4 @@ use crate::Lock;
 /// Returns `lock` as one with several holders, of which `permits` are to be acquired.
 pub fn with_permits(lock: Lock, permits: Permits) -> Lock {
     lock.map_options(|options| options.with_permits(permits))
-}
-
-/// Returns `lock` as one that accepts the number of permits of a semaphore in use, if it `adopts`.
-pub fn adopt_permits(lock: Lock, adopts: bool) -> Lock {
-    lock.map_options(|options| LockOptions { adopts_permits: adopts, ..options })
 }

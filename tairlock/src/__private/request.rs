@@ -7,6 +7,8 @@ use std::{
     time::Duration,
 };
 
+pub use tairlock_core::telemetry::misuse::log_failed_request;
+
 use super::held::HeldLocks;
 use crate::{Error, Lock, LockGuard};
 
@@ -47,4 +49,9 @@ pub async fn release_checked(guard: LockGuard) -> Result<(), Error> {
 /// Limits how long `lock` is held, unless it has a limit.
 pub fn max_hold_or(lock: Lock, limit: Duration) -> Lock {
     lock.map_options(|options| options.max_hold_or(limit))
+}
+
+/// Returns the name of `lock`. A lock whose key or setter has failed has lost its name.
+pub fn name_of(lock: &Lock) -> Option<&'static str> {
+    lock.request.as_ref().ok()?.name
 }

@@ -22,6 +22,8 @@ mod recorder;
 mod redirect;
 mod runtime_end;
 mod scrape;
+#[cfg(feature = "http")]
+mod server_errors;
 mod updates;
 mod user_pool;
 mod variables;

@@ -22,7 +22,7 @@ use tower_layer::Layer;
 use tower_service::Service;
 
 use super::{
-    config::{Idempotency, REPLAYED},
+    config::{Idempotency, NAME, REPLAYED},
     execution::{Admission, Completion, Execution},
     fingerprint::KeyScope,
     outcome::RequestOutcome,
@@ -204,7 +204,7 @@ where
                 Ok(response) => Ok(response),
                 Err(error) => {
                     let has_begun = !matches!(error, LayerError::NotExecuted(_));
-                    error.into_response(idempotency.own_rejections(has_begun))
+                    error.into_response(idempotency.own_rejections(has_begun), NAME)
                 }
             }
         })

@@ -10,13 +10,28 @@ use http::{
 };
 use tairlock::Error;
 
-use super::{config::Idempotency, outcome::RequestOutcome};
-use crate::{problem::Problem, rejection::Rejection, rejection_handler::RejectionHandler};
+use super::{
+    config::{Idempotency, NAME},
+    outcome::RequestOutcome,
+};
+use crate::{
+    problem::Problem,
+    rejection::Rejection,
+    rejection_handler::{LockRejection, RejectionHandler},
+};
 
 /// `Retry-After` for a problem that has none of its own.
 const AFTER: Duration = Duration::from_secs(1);
 
 impl Idempotency {
+    /// Returns the middleware's own `rejection`. `has_begun` tells that the handler was called.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reject(&self, rejection: Rejection, has_begun: bool) -> LockRejection {
+        let rejection = LockRejection::new(rejection, self.own_rejections(has_begun)).named(NAME);
+        if has_begun { rejection } else { rejection.not_executed() }
+    }
+
     /// The mapping of the layer's own rejections to responses. `has_begun` tells that the handler was called.
     #[doc(hidden)]
     #[must_use]

@@ -203,3 +203,16 @@ async fn attribute_adopts_another_number_of_permits_only_on_request() {
         assert_eq!(call!(limited(&store.client(), adopts)).is_ok(), adopts);
     }
 }
+
+#[tokio::test]
+async fn lock_adopts_permits_only_as_a_permit() {
+    let store = TestStore::new();
+    let _permit = call!(store.machine("other").semaphore("k", 2).try_acquire()).unwrap().unwrap();
+    let permit = store.client().semaphore("k", 5).permits(1);
+    for adopts in [false, true] {
+        assert_eq!(call!(permit.clone().adopt_permits(adopts).try_acquire()).is_ok(), adopts);
+    }
+    // With the flag, a plain lock would be acquired by a script, which a quorum lacks.
+    let plain = store.client().lock("k");
+    assert_eq!(format!("{:?}", plain.clone().adopt_permits(true)), format!("{plain:?}"));
+}
