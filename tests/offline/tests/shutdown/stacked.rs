@@ -91,6 +91,7 @@ orders! {
     second_lock_below_once: [lock free once];
     second_lock_below_update_below_once: [lock update free once] count;
     once_below_lock: [once lock];
+    busy_lock_above_second_lock: [free lock];
     lock_below_update: [lock update] count;
     update_below_lock: [update lock] count;
     lock_below_update_below_once: [lock update once] count;

@@ -160,7 +160,7 @@ async fn invoice(State(printer): State<Printer>, order: Locked<Order>) -> String
     spawn_blocking(print).await.expect("no panic") // on actix: web::block(print)
 }
 
-/// The permit moves into the stream, and lasts until the body is sent.
+/// The permit moves into the stream, and lasts until the body is sent, or until `max_hold`.
 async fn export(State(printer): State<Printer>, permit: Permit<Reports>) -> Body {
     Body::from_stream(printer.pages().inspect(move |_| _ = permit.lease()))
 }
