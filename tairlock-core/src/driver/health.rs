@@ -87,7 +87,7 @@ async fn probe(client: &ClientCore, key: Key, deadline: Timestamp) -> Result<(),
     match send(client, acquire, deadline).await {
         Ok(Response::Granted | Response::AlreadyHeld) => {}
         Ok(Response::NotReplicated { acked, required, cause, .. }) => {
-            return Err(Error::NotReplicated { key: cause.attach(&key), acked, required });
+            return Err(cause.error(&key, acked, required));
         }
         Ok(_) => {
             let text = "the server did not grant a free lock";

@@ -101,7 +101,7 @@ impl Resumption {
             Ok(Response::KeyMissing) => lost(LossReason::KeyMissing),
             Ok(Response::HeldByOther) => lost(LossReason::HeldByOther),
             Ok(Response::NotReplicated { acked, required, cause, .. }) => {
-                Err(Error::NotReplicated { key: cause.attach(&key), acked, required })
+                Err(cause.error(&key, acked, required))
             }
             Err(error) if error.kind() == BackendErrorKind::NoQuorum => {
                 Err(Error::NoQuorum { key, error })
