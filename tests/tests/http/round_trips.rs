@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tairlock::{
-    Client, Confirm, Operation, WaitMode,
+    Client, Confirm, LossReason, Operation, WaitMode,
     testing::{Fault, TestStore},
 };
 use tairlock_tests::{HANG_TIMEOUT, Proxy, Server, deployment::Replicated, proxy};
@@ -116,6 +116,24 @@ async fn begin(layer: Idempotency) -> Result<Box<Execution>, Rejection> {
     let fingerprint = Fingerprint::new("POST", "/", None, b"");
     let admitted = layer.admit_optimistically(RECORD.to_owned(), fingerprint).await?;
     execution(admitted).begin_or_replay(&layer).await.map(execution)
+}
+
+/// The second request was told that the first one was still in flight.
+#[tokio::test]
+async fn rerun_that_a_late_response_overtakes_gets_it() {
+    let store = TestStore::new();
+    let layer =
+        |machine| Idempotency::new(store.machine(machine)).on_incomplete(OnIncomplete::Rerun);
+    let first = store.run(begin(layer("first"))).await.expect("it begins");
+    store.lose(format!("{RECORD}:lock"), LossReason::KeyMissing);
+    let read_under_lock = Fault::slow(Duration::from_millis(100)).during(Operation::Read).after(1);
+    store.inject(read_under_lock.on(RECORD));
+    let second = tokio::spawn(begin(layer("second")));
+    store.advance(Duration::from_millis(1)).await;
+    store.run(first.complete(Completion::TooLarge)).await.expect("it ends");
+    let second = store.run(second).await.expect("no panic");
+    assert!(matches!(second, Err(Rejection::ResponseNotStored { .. })), "{second:?}");
+    store.assert_all_released();
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::{sync::Barrier, thread};
 
 use tairlock_sync::{
-    Client, Confirm, OnceStatus, Operation, distributed_lock, run_once,
+    Client, Confirm, LossReason, OnceStatus, Operation, distributed_lock, run_once,
     testing::{Fault, TestStore},
 };
 
@@ -25,6 +25,23 @@ fn end_during_an_outage_is_recorded_when_the_server_is_back() {
     store.heal();
     store.advance(ms(250));
     assert_eq!(next_caller(&store).unwrap(), 7);
+}
+
+/// The first run's end is written in the background, between the rerun's read and its write.
+#[test]
+fn rerun_that_a_late_result_overtakes_returns_it() {
+    let store = TestStore::new();
+    let body = |_| {
+        store.inject(Fault::outage());
+        Outcome::Ok(7)
+    };
+    assert_eq!(store.run(|| store.client().once("k").run(body)).unwrap(), 7);
+    store.lose("k", LossReason::KeyMissing);
+    store.heal();
+    store.inject(Fault::slow(ms(500)).from_machine("b").during(Operation::Read).after(1));
+    let rerun = store.machine("b").once("k").rerun_unknown(true);
+    let outcome: Outcome = store.run(|| rerun.run(|_| panic!("it runs twice")));
+    assert_eq!(outcome.unwrap(), 7);
 }
 
 #[test]
