@@ -2,19 +2,67 @@
 
 use std::time::Duration;
 
-use super::{failure, key, key::AttributeKey, output::SkipOrError, retry, time};
-use crate::{ConfigError, Error, Key, LockKind};
+use super::{
+    failure, key,
+    key::AttributeKey,
+    output::SkipOrError,
+    retry,
+    run_once::{run_or_else, run_outcome},
+    time,
+};
+use crate::{
+    BackendError, BackendErrorKind, ConfigError, Error, Key, LockKind, LossReason, Operation,
+};
 
 fn key() -> Key {
     Key::new("k").unwrap()
 }
 
+/// Returns one error of each kind.
+fn every_error() -> [Error; 20] {
+    let kind = LockKind::Exclusive;
+    let error = || BackendError::new(BackendErrorKind::Timeout, "no reply");
+    [
+        Error::Busy { key: key(), kind },
+        Error::TimedOut { key: key(), kind, waited: Duration::ZERO, never_expires: false },
+        Error::OtherKind { key: key(), wanted: kind, found: LockKind::ReadWrite },
+        Error::NotReplicated { key: key(), acked: 0, required: 1 },
+        Error::Lost { key: key(), reason: LossReason::HeldByOther },
+        Error::WouldDeadlock { key: key() },
+        Error::NoQuorum { key: key(), error: error() },
+        Error::Conflict { key: key(), expected: Some(1), found: Some(2) },
+        Error::Exhausted { key: None, attempts: 1, elapsed: Duration::ZERO },
+        Error::MaybeCommitted { key: key(), error: error() },
+        Error::OutcomeUnknown { key: key() },
+        Error::FingerprintMismatch { key: key() },
+        Error::StaleFence { key: key(), fence: 1, newest: 2 },
+        Error::NotFound { key: key() },
+        Error::Decode { key: key(), codec: "text", reason: String::new() },
+        Error::Encode { key: key(), codec: "text", reason: String::new() },
+        Error::Backend { key: None, operation: Operation::Acquire, error: error() },
+        Error::Config(ConfigError::EmptyKey),
+        Error::NoDefaultClient,
+        Error::Closed,
+    ]
+}
+
+/// A payment whose outcome is unknown must not look like one that another caller is making.
 #[test]
 fn only_a_busy_lock_skips_the_call() {
-    let policy = failure::skip::<Result<(), Error>>;
-    let busy = Error::Busy { key: key(), kind: LockKind::Exclusive };
-    assert!(policy().not_acquired(busy).is_ok());
-    assert!(matches!(policy().not_acquired(Error::Closed), Err(Error::Closed)));
+    type Output = Result<(), Error>;
+    let policies: [(_, fn(Error) -> Output); 4] = [
+        ("a lock", |error| failure::skip::<Output>().not_acquired(error)),
+        ("a lock with or_else", |error| failure::skip_or_else(Output::Err).not_acquired(error)),
+        ("a run", |error| run_outcome::<Output, ()>().skip().on_error(error)),
+        ("a run with or_else", |error| run_or_else(Output::Err).skip().on_error(error)),
+    ];
+    for (name, policy) in policies {
+        for error in every_error() {
+            let is_skipped = matches!(error, Error::Busy { .. } | Error::TimedOut { .. });
+            let expected = (!is_skipped).then(|| error.to_string());
+            assert_eq!(policy(error).err().map(|it| it.to_string()), expected, "{name}");
+        }
+    }
 }
 
 #[test]

@@ -1,6 +1,10 @@
 //! The same records in blocking code.
 
-use std::{sync::Barrier, thread};
+use std::{
+    panic::{self, AssertUnwindSafe},
+    sync::Barrier,
+    thread,
+};
 
 use tairlock_sync::{
     Client, Confirm, LossReason, OnceStatus, Operation, distributed_lock, run_once,
@@ -42,6 +46,19 @@ fn rerun_that_a_late_result_overtakes_returns_it() {
     let rerun = store.machine("b").once("k").rerun_unknown(true);
     let outcome: Outcome = store.run(|| rerun.run(|_| panic!("it runs twice")));
     assert_eq!(outcome.unwrap(), 7);
+}
+
+#[test]
+fn unknown_outcome_is_not_skipped() {
+    #[run_once(key = "k", on_busy = skip, using = client)]
+    fn pay(client: &Client) -> Outcome<Option<u32>> {
+        panic!("the process dies")
+    }
+    let store = TestStore::new();
+    let client = store.client();
+    assert!(panic::catch_unwind(AssertUnwindSafe(|| pay(&client))).is_err());
+    assert_unknown(pay(&client));
+    assert_unknown(client.once("k").try_run(|_| Outcome::Ok(7)));
 }
 
 #[test]

@@ -219,3 +219,18 @@ async fn call_that_outlives_the_body_leaves_the_outcome_unknown() {
     assert!(matches!(store.run(gives_up()).await, Err(Error::NoDefaultClient)));
     assert_unknown(next_caller(&store).await);
 }
+
+#[tokio::test]
+async fn unknown_outcome_and_other_work_are_not_skipped() {
+    #[run_once(key = "k", on_busy = skip, fingerprint = "{cents}", using = client)]
+    async fn pay(client: &Client, cents: u32) -> Outcome<Option<u32>> {
+        Ok(Some(cents))
+    }
+    let store = TestStore::new();
+    let client = store.client();
+    let once = client.once("k").fingerprint("30");
+    interrupt(&once).await;
+    assert_unknown(pay(&client, 30).await);
+    assert_unknown(once.try_run(|_| async { Ok(7) }).await);
+    assert!(matches!(pay(&client, 31).await, Err(Error::FingerprintMismatch { .. })));
+}
