@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    iter,
+    fs, iter,
     process::{Command, Stdio},
     thread,
     time::Duration,
@@ -150,6 +150,35 @@ fn check_passes_with_tls_and_a_user_without_scan() {
     assert!(text.contains("at most 25 connections"));
     assert!(text.contains(" 0 failed, 2 skipped\nskipped (needs SCAN"));
     assert!(text.contains("redis_version:7.0") && text.contains("Acquire: SET NX GET"));
+}
+
+/// Runs the alias on a package of the same name, because the real one builds for minutes.
+#[test]
+fn alias_shows_the_build_and_never_the_password() {
+    let manifest = "package = { name = 'tairlock-tests', edition = '2024' }\n\
+                    features = { tokio = [], tls = [] }\n[workspace]";
+    let lock = "version = 4\n[[package]]\nname = 'tairlock-tests'\nversion = '0.0.0'";
+    // No event can be awaited: cargo shows its progress only after half a second.
+    let build = "fn main() { std::thread::sleep(std::time::Duration::from_secs(1)) }";
+    // Cargo must not print the command of a failed check either.
+    let program = "fn main() { std::process::exit(std::env::args().count() as i32) }";
+    let folder = tempfile::tempdir().expect("a folder");
+    for (name, text) in [
+        (".cargo/config.toml", include_str!("../../../.cargo/config.toml")),
+        ("Cargo.toml", manifest),
+        ("Cargo.lock", lock),
+        ("build.rs", build),
+        ("src/bin/check-server.rs", program),
+    ] {
+        let path = folder.path().join(name);
+        fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
+        fs::write(path, text).expect("a file");
+    }
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["check-server", "redis://app:secret@127.0.0.1"]).current_dir(&folder);
+    cargo.env("CARGO_TARGET_DIR", folder.path().join("target"));
+    let (code, text) = run(cargo);
+    assert!(code == Some(2) && text.contains("tairlock-tests(build"), "{code:?}: {text}");
 }
 
 mod slow {
