@@ -9,6 +9,9 @@ pub enum Capability {
     Tracking,
     /// A command on the record of a fence alone reaches the shard of its lock. twemproxy hashes keys otherwise than a cluster.
     ClusterSlots,
+    /// A hash tag ends at the first `}`. For Redis Enterprise, a `}` in a lock's key extends the
+    /// tag of its companion keys, which are then in another slot.
+    ClusterHashTags,
     /// A read outside of a script reaches the primary. Only such a read tells a TairString's version from 2^53 up.
     PlainReadsOfPrimary,
     /// No key expires while a script runs. Otherwise a write at the moment of the expiry is `MaybeCommitted`.
@@ -30,6 +33,7 @@ impl Capability {
             Self::PlainReadsOfPrimary => &["versions are exact at their limits"],
             Self::NoExpiryInScripts => &["no increment is lost to removals"],
             Self::Scan => &["once lists unknown outcomes"],
+            Self::ClusterHashTags => &["any bytes are a valid key", "fence record expires"],
             Self::ClusterSlots => &[
                 "fence record expires",
                 "fence record lasts for its retention",
@@ -47,6 +51,7 @@ impl fmt::Display for Capability {
             Self::PlainReadsOfPrimary => "plain reads of the primary",
             Self::NoExpiryInScripts => "keys that outlast a script",
             Self::Scan => "SCAN",
+            Self::ClusterHashTags => "the hash tags of Redis Cluster",
             Self::ClusterSlots => "the hash slots of a cluster",
         })
     }

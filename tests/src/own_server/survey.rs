@@ -9,6 +9,7 @@ use tairlock_core::{
         subscribe_invalidations,
     },
     driver::redis::reply,
+    key::slot::fence_key,
     sync::lock_ignoring_poison,
 };
 
@@ -86,6 +87,7 @@ impl Survey {
                 matches!(ask(&mut nodes, &key, vec![outlasts])[..], [Reply::Int(1)]),
             ),
             (Capability::PlainReadsOfPrimary, reads_primary(&mut nodes, &key)),
+            (Capability::ClusterHashTags, has_cluster_hash_tags(&mut nodes, &key)?),
             (Capability::Scan, scans_quickly(&mut nodes, &key)),
             (Capability::Tracking, tracks(&mut nodes, &key)),
         ];
@@ -172,6 +174,18 @@ fn reads_primary(nodes: &mut Nodes, key: &[u8]) -> bool {
     replies.chunks(2).enumerate().all(|(number, pair)| {
         matches!(pair, [_, Reply::Bytes(read)] if *read == number.to_string().as_bytes())
     })
+}
+
+/// Returns `false` if a `}` at the end of `key` makes the server refuse a script on its fence.
+fn has_cluster_hash_tags(nodes: &mut Nodes, key: &[u8]) -> Result<bool> {
+    let mut accepts = |lock: Key| {
+        let fence = fence_key(&lock);
+        let script = Command::new("EVAL").arg("return 1").arg(2);
+        let script = script.arg(lock.as_bytes()).arg(fence.as_bytes());
+        matches!(ask(nodes, lock.as_bytes(), vec![script])[..], [Reply::Int(1)])
+    };
+    // A user without the right to companion keys is refused both.
+    Ok(accepts(Key::new([key, b"}"].concat())?) || !accepts(Key::new(key)?))
 }
 
 fn scans_quickly(nodes: &mut Nodes, key: &[u8]) -> bool {

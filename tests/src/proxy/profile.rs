@@ -46,6 +46,9 @@ pub enum Profile {
     ScriptsOff,
     /// Other clients' commands run between those of a script, as in Garnet with `--lua` alone.
     NotAtomic,
+    /// The standard hashing policy of Redis Enterprise, by which the keys of a script must have
+    /// the same slot. Its hash tag is the text between the last `}` and the last `{` before that.
+    LastHashTag,
 }
 
 impl Profile {
@@ -177,6 +180,9 @@ impl StandIn {
             Profile::NotAtomic if is_any(&["EVAL", "EVALSHA"]) => {
                 self.behind(NOT_ATOMIC, &[words, &words[..1]].concat())
             }
+            Profile::LastHashTag if is_any(&["EVAL", "EVALSHA"]) && crosses_slots(words) => {
+                error("CROSSSLOT Keys in request don't hash to the same slot")
+            }
             Profile::NilIfBusy if is_any(&["SET"]) && has_options(words, ["NX", "GET"]) => {
                 let script = ["EVAL", SET_WITHOUT_REPLY, "1"].map(Vec::from);
                 Treatment::Rewrite(pack(&[&script, &words[1..]].concat()))
@@ -256,8 +262,7 @@ impl StandIn {
 
 /// Returns the error by which Tair's proxy refuses `EVAL` or `EVALSHA`. The server has no digest of a refused script.
 fn tair_refusal(words: &[Vec<u8>]) -> Option<String> {
-    let [_, script, count, rest @ ..] = words else { return None };
-    let keys = rest.get(..str::from_utf8(count).ok()?.parse().ok()?)?;
+    let keys = keys_of_script(words)?;
     let Some(first) = keys.first() else {
         return Some(
             "ERR for redis cluster, eval/evalsha number of keys can't be negative or zero".into(),
@@ -266,7 +271,27 @@ fn tair_refusal(words: &[Vec<u8>]) -> Option<String> {
     if keys.iter().any(|key| slot(key) != slot(first)) {
         return Some("ERR eval/evalsha command keys must be in same slot".into());
     }
-    broken_rule(&String::from_utf8_lossy(script)).map(super::BrokenRule::error)
+    broken_rule(&String::from_utf8_lossy(&words[1])).map(super::BrokenRule::error)
+}
+
+fn keys_of_script(words: &[Vec<u8>]) -> Option<&[Vec<u8>]> {
+    let [_, _, count, rest @ ..] = words else { return None };
+    rest.get(..str::from_utf8(count).ok()?.parse().ok()?)
+}
+
+/// Returns whether the keys of a script are in several slots under [`Profile::LastHashTag`].
+fn crosses_slots(words: &[Vec<u8>]) -> bool {
+    let keys = keys_of_script(words).unwrap_or_default();
+    keys.iter().any(|key| slot_by_last_tag(key) != slot_by_last_tag(&keys[0]))
+}
+
+fn slot_by_last_tag(key: &[u8]) -> u16 {
+    let tag = key.iter().rposition(|&byte| byte == b'}').and_then(|close| {
+        let open = key[..close].iter().rposition(|&byte| byte == b'{')?;
+        Some(&key[open + 1..close])
+    });
+    // What remains has no `{` before a `}`, so `slot` hashes all of it.
+    slot(tag.unwrap_or(key))
 }
 
 fn has_options(set: &[Vec<u8>], options: [&str; 2]) -> bool {

@@ -220,6 +220,16 @@ mod slow {
         check_tair(Architecture::Proxy, &[], " 2 skipped\nskipped (needs CLIENT TRACKING)");
     }
 
+    /// The check stopped at a key with a stray `}`, and reported that the server deletes no keys.
+    #[test]
+    fn check_passes_under_the_hash_tags_of_redis_enterprise() {
+        let hosted = Hosted::start(Server::redis7(), Profile::LastHashTag);
+        let text = run_watched(command(&[&hosted.url()], &[]), &[hosted.primary()], 0);
+        assert!(
+            text.contains(" 0 failed, 4 skipped\nskipped (needs the hash tags of Redis Cluster)")
+        );
+    }
+
     #[test]
     fn check_passes_on_a_distant_cluster() {
         let node = || Server::redis7().config(["cluster-replica-no-failover", "yes"]);
