@@ -10,7 +10,6 @@ use crate::{
     tair,
 };
 
-const RELEASE: &str = "4698958d";
 const TURNS: usize = 25;
 
 /// The program of one revision, at one server.
@@ -37,7 +36,8 @@ impl Member<'_> {
 
 #[test]
 fn release_and_tree_share_a_server() {
-    let released = released::build(RELEASE, "fleet-member");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../last-release");
+    let released = released::build(&output(&mut Command::new(script)), "fleet-member");
     for server in [redis, tair].into_iter().map(|start| start()) {
         let url = server.url();
         let old = Member { program: &released, url: &url };
