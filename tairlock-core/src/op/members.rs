@@ -31,6 +31,12 @@ impl MemberSet {
         self.0 & Self::of([member]).0 != 0
     }
 
+    /// Returns a set for each member.
+    pub(crate) fn each(self) -> impl Iterator<Item = Self> {
+        let bits = 0..u64::BITS - self.0.leading_zeros();
+        bits.map(move |bit| Self(self.0 & (1 << bit))).filter(|member| !member.is_empty())
+    }
+
     /// Returns the members that are also in `other`, and those that are not.
     pub(crate) const fn partition(self, other: Self) -> (Self, Self) {
         (Self(self.0 & other.0), Self(self.0 & !other.0))

@@ -48,7 +48,7 @@ impl Connection for QuorumConnection {
             let awaited = all.iter().map(|member| lock(&member.health).awaited(op));
             let request = QuorumRequest::to_members(op, *quorum, self.asked, timeout, unacked);
             let request = Mutex::new(request.awaiting(awaited));
-            let output = Vote::run(&self.routes, &request).await;
+            let output = Vote::run(&self.routes, &request, timeout).await;
             let request = lock(&request);
             *lock(&self.unacked) = request.unacked();
             if request.has_won() {

@@ -1,10 +1,7 @@
 //! [`Member`]: one server of a quorum, whose every reply and error reaches its health.
 
 use std::{
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -37,9 +34,9 @@ pub(super) struct Member {
     pub(super) health: Mutex<MemberHealth>,
     io: Arc<dyn Io>,
     telemetry: MemberTelemetry,
-    /// Whether a task follows an acquire, and whether one follows another request. They are apart,
+    /// The times until which a task follows an acquire, and another request. They are apart,
     /// because the replies to releases do not show that the member refuses acquires.
-    is_followed: [AtomicBool; 2],
+    followed_until: Mutex<[Timestamp; 2]>,
 }
 
 impl Member {
@@ -50,7 +47,7 @@ impl Member {
             health: Mutex::default(),
             io,
             telemetry: MemberTelemetry::new(),
-            is_followed: Default::default(),
+            followed_until: Mutex::default(),
         })
     }
 
@@ -62,10 +59,15 @@ impl Member {
         timeout: Duration,
     ) -> Result<SharedConnection, BackendError> {
         let connected = self.backend.connection(role, timeout).await;
-        if let Err(error) = &connected {
-            let now = self.io.now();
-            let change = lock(&self.health).on_no_connection(error, began, now);
-            self.report(change);
+        match &connected {
+            Err(error) => {
+                let now = self.io.now();
+                let change = lock(&self.health).on_no_connection(error, began, now);
+                self.report(change);
+            }
+            // A renewal may have borrowed an old connection of the callers, which proves nothing.
+            Ok(_) if self.backend.open_connection(role).is_none() => {}
+            Ok(_) => lock(&self.health).on_connection(),
         }
         connected
     }
@@ -91,16 +93,26 @@ impl Member {
     /// Awaits the `rest` of a request whose vote has ended, unless a task follows one of its kind.
     ///
     /// Otherwise nobody would see a timeout, or any reply of the slowest member. One request at a
-    /// time is enough for that, and costs a blocking client a thread.
-    pub(super) fn follow(self: &Arc<Self>, is_acquire: bool, rest: BoxFuture<'static, ()>) {
+    /// time is enough for that, and costs a blocking client a thread. The next one is followed
+    /// after the `timeout` in any case, because the program may never run this task.
+    pub(super) fn follow(
+        self: &Arc<Self>,
+        is_acquire: bool,
+        timeout: Duration,
+        rest: BoxFuture<'static, ()>,
+    ) {
         let kind = usize::from(is_acquire);
-        if self.is_followed[kind].swap(true, Ordering::Relaxed) {
+        let now = self.io.now();
+        let mut followed_until = lock(&self.followed_until);
+        if now < followed_until[kind] {
             return;
         }
-        let following = Following { member: Arc::clone(self), kind };
+        followed_until[kind] = now + timeout;
+        drop(followed_until);
+        let member = Arc::clone(self);
         self.io.spawn(Box::pin(async move {
             rest.await;
-            drop(following);
+            lock(&member.followed_until)[kind] = Timestamp::default();
         }));
     }
 
@@ -111,17 +123,5 @@ impl Member {
             None => return,
         }
         self.telemetry.set_failing(|| lock(&self.health).has_stopped());
-    }
-}
-
-/// Lets the next request be followed, also if the task ends with its runtime.
-struct Following {
-    member: Arc<Member>,
-    kind: usize,
-}
-
-impl Drop for Following {
-    fn drop(&mut self) {
-        self.member.is_followed[self.kind].store(false, Ordering::Relaxed);
     }
 }

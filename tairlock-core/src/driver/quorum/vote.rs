@@ -34,17 +34,18 @@ struct Unanswered {
 }
 
 impl<'a> Vote<'a> {
-    /// Runs `request` to its end, and lets the members follow what it has not waited for.
+    /// Runs `request` within `timeout`, and lets the members follow what it has not waited for.
     pub(super) async fn run(
         routes: &'a Routes,
         request: &'a Mutex<QuorumRequest>,
+        timeout: Duration,
     ) -> Result<Response, BackendError> {
         let vote = Self { routes, request, unanswered: Mutex::default() };
         let io = &*routes.members.io;
         let output = run(request, &vote, None, (io, &io.clock())).await;
         let unanswered = std::mem::take(&mut *lock(&vote.unanswered));
         for Unanswered { member, is_acquire, rest } in unanswered {
-            routes.members.all[member].follow(is_acquire, rest);
+            routes.members.all[member].follow(is_acquire, timeout, rest);
         }
         output
     }

@@ -84,6 +84,8 @@ struct Fault {
     first_sent: Timestamp,
     first_failed: Timestamp,
     is_lasting: bool,
+    /// Whether the last of these requests has lost its connection, or has got none.
+    lacks_connection: bool,
 }
 
 /// What the operator was last told.
@@ -137,6 +139,14 @@ impl MemberHealth {
         self.missed_grants = if has_missed { self.missed_grants.saturating_add(1) } else { 0 };
     }
 
+    /// Records that a connection has opened, which ends a fault of earlier connections.
+    ///
+    /// Otherwise: a server closes idle connections, each rare vote fails on one, and ends before a
+    /// distant member has its next connection. So a healthy member would only ever fail.
+    pub(crate) fn on_connection(&mut self) {
+        self.faults[Proof::Reply as usize].take_if(|fault| fault.lacks_connection);
+    }
+
     /// Records that a request which began at `sent` has got no connection.
     pub(crate) fn on_no_connection(
         &mut self,
@@ -185,11 +195,17 @@ impl MemberHealth {
         sent: Timestamp,
         now: Timestamp,
     ) -> Option<HealthChange> {
+        let lacks_connection = error.kind() == BackendErrorKind::Unreachable;
         let Some(fault) = &mut self.faults[proof as usize] else {
-            let fault = Fault { first_sent: sent, first_failed: now, is_lasting: false };
-            self.faults[proof as usize] = Some(fault);
+            self.faults[proof as usize] = Some(Fault {
+                first_sent: sent,
+                first_failed: now,
+                is_lasting: false,
+                lacks_connection,
+            });
             return None;
         };
+        fault.lacks_connection = lacks_connection;
         // Requests that were under way together fail together, so they count as one.
         fault.is_lasting |= sent >= fault.first_failed && now.since(fault.first_sent) >= LASTING;
         if !fault.is_lasting {
@@ -208,7 +224,9 @@ impl MemberHealth {
 
     fn on_success(&mut self, now: Timestamp) -> Option<HealthChange> {
         let Reported::Stopped { works_since } = &mut self.reported else { return None };
-        let has_fault = self.faults.iter().any(Option::is_some);
+        // The proof against a brief fault may never come, if the client makes other requests now.
+        let is_present = |it: &Fault| it.is_lasting || now.since(it.first_failed) < LASTING;
+        let has_fault = self.faults.iter().flatten().any(is_present);
         if has_fault || now.since(*works_since.get_or_insert(now)) < self.probation {
             return None;
         }

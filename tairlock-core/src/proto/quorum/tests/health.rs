@@ -130,3 +130,25 @@ fn distant_member_delays_no_release_until_it_is_in_time_again() {
     health.on_won(false);
     assert_eq!(awaited(&health), [Awaited::Always; 3]);
 }
+
+#[test]
+fn new_connection_ends_only_a_fault_of_connections() {
+    let closed = Err(BackendError::ambiguous(BackendErrorKind::Unreachable, "closed"));
+    for (reply, warnings) in [(closed, 0), (silence(), 1), (refusal("LOADING"), 1)] {
+        let mut member = Watched::default();
+        for _ in 0..100 {
+            member.play(100, &[(acquire("a"), reply.clone())]);
+            member.health.on_connection();
+        }
+        assert_eq!(member.log.len(), warnings, "{reply:?}");
+    }
+}
+
+#[test]
+fn old_brief_fault_does_not_hide_a_return() {
+    let mut member = Watched::default();
+    member.play(100, &[(acquire("a"), refusal("OOM"))]);
+    member.play(3_000, &[(renew("a"), silence())]);
+    member.play(100, &[(renew("a"), Ok(Response::Batch(vec![Ok(Response::Renewed)])))]);
+    assert_eq!(member.log, [(2_100, true), (3_200, false)]);
+}
