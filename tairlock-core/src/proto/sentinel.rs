@@ -219,10 +219,13 @@ impl SentinelViews {
         self.primary.is_some()
     }
 
-    /// Returns whether the last question to sentinel number `index` has failed.
+    /// Returns whether sentinel number `index` has left its last question unanswered.
+    ///
+    /// One that has rejected the question is running. If it counted as down: it leads a planned
+    /// failover, the others vouch for a write, and its veto arrives after the confirmation.
     #[must_use]
     pub fn is_down(&self, index: usize) -> bool {
-        matches!(self.sentinels[index].status, Status::Failed(_))
+        matches!(&self.sentinels[index].status, Status::Failed(error) if error.is_silence())
     }
 
     /// Returns the error of a client that has no primary yet, if the reason is a tie.
@@ -327,6 +330,23 @@ mod tests {
             views.on_report(0, Err(silent.clone()), START);
             views.on_report(1, Err(BackendError::new(kind, "no")), START);
             assert_eq!(matches!(views.lookup(START), PrimaryLookup::Wait(_)), waits, "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_sentinel_that_does_not_answer_is_down() {
+        let mut views = connected(4);
+        fails(&mut views, 0);
+        assert!(views.is_down(0));
+        for (code, detail) in [
+            ("WRONGPASS", "invalid username-password pair"),
+            ("ERR", "max number of clients reached"),
+            ("DENIED", "Redis is running in protected mode"),
+            ("ERR", "an unknown reply"),
+        ] {
+            let error = BackendError::from_server(code, detail).into_unsent();
+            views.on_report(0, Err(error), START);
+            assert!(!views.is_down(0), "{code} {detail}");
         }
     }
 

@@ -27,7 +27,8 @@ pub struct Testimony {
 pub enum SentinelAnswer {
     /// The sentinel could not be reached.
     Silent,
-    /// It is running, but rejects the login or a command, or its replies cannot be read.
+    /// It is running, but rejects the connection, the login or a command, or its replies cannot
+    /// be read.
     Unusable,
     /// Its testimony, with the time of the question.
     Heard(Timestamp, Testimony),

@@ -5,10 +5,11 @@ use std::{thread, time::Duration};
 use redis::{Value, cmd};
 use tairlock::{Confirm, Error, doctor::Severity};
 use tairlock_tests::{
-    HANG_TIMEOUT, Server,
+    HANG_TIMEOUT, Proxy, Server,
     deployment::{Replicated, Sentinels, await_acks},
     driver::{Driver, LockOptions, TestClient},
     real_time::wait_until,
+    server::Certificates,
     test_server::Endpoint,
 };
 
@@ -19,6 +20,7 @@ for_either_driver!(
     one_sentinel_vetoes_until_its_failover_ends,
     all_replicas_are_required_without_sentinels,
     detached_replica_needs_sentinels_that_hear_the_primary,
+    sentinel_that_rejects_the_client_has_a_veto,
 );
 
 const CONFIRM: Confirm = Confirm::connected_of(2);
@@ -129,6 +131,48 @@ fn one_sentinel_vetoes_until_its_failover_ends(driver: &dyn Driver) {
         assert!(!waiters.iter().any(|waiter| waiter.is_finished()));
         set(leader, "failover-timeout", 1);
     });
+}
+
+/// The lock was granted, because a sentinel that had failed was taken for a dead one.
+fn sentinel_that_rejects_the_client_has_a_veto(driver: &dyn Driver) {
+    let mut deployment = deployment();
+    kill_replica(&mut deployment);
+    let client_with = |third: &str| {
+        let mut urls = deployment.urls();
+        third.clone_into(&mut urls[2]);
+        patient(driver, Endpoint::Sentinel(deployment.name().to_owned(), urls))
+    };
+    let is_vetoed = |client: &dyn TestClient, key: &str| {
+        let acquired = client.try_acquire(&lock(key));
+        acquired.is_err_and(|error| {
+            matches!(error, Error::NotReplicated { .. })
+                && error.to_string().contains("a sentinel does not tell the state")
+        })
+    };
+    let stranger = |url: String| url.replace("redis://", "redis://nobody:wrong@");
+
+    let distant = Proxy::start(deployment.sentinels()[2].addr()).expect("a proxy");
+    let client = client_with(&stranger(distant.url()));
+    // The client has recorded the first rejection, and the next one follows the others' answers.
+    assert!(distant.wait_for("AUTH", 2, HANG_TIMEOUT));
+    distant.delay(Duration::from_secs(1));
+    let mut vetoes = vec![("login", is_vetoed(&*client, "login"))];
+
+    // A plain server refuses a connection as a sentinel does.
+    let certificates = Certificates::create().expect("certificates");
+    let full = Server::redis7().tls(&certificates).start().expect("a server");
+    let is_untrusted_vetoed = is_vetoed(&*client_with(&full.tls_url()), "certificate");
+    vetoes.push(("certificate", is_untrusted_vetoed));
+    let mut only_client = full.cli();
+    cmd("CONFIG").arg(&["SET", "maxclients", "1"]).exec(&mut only_client).expect("CONFIG");
+    for (case, url) in [("full", full.url()), ("full at the login", stranger(full.url()))] {
+        vetoes.push((case, is_vetoed(&*client_with(&url), case)));
+    }
+    assert!(vetoes.iter().all(|(_, is_vetoed)| *is_vetoed), "{vetoes:?}");
+
+    // A proxy whose sentinel is dead only closes its connections.
+    distant.refuse(true);
+    drop(take(&*client_with(&distant.url()), &lock("closed")));
 }
 
 /// The primary rejects the sentinels' `PING`, as if they were cut off. They would flag it only after ten minutes.

@@ -156,24 +156,24 @@ fn address_that_goes_down_costs_no_call(driver: &dyn Driver) {
 
 fn name_of_a_sentinel_is_followed_from_no_address_to_a_live_one(driver: &dyn Driver) {
     let [primary] = servers();
-    let sentinel = Sentinels::lone(Server::redis7().password("s3cret"), &primary);
-    let sentinel = sentinel.expect("a sentinel");
-    let name = format!("sentinel{}", sentinel.port());
-    // An address that closes its connections is noticed by the login.
-    let url = url_of(&name, Vec::new).replace("//", "//:s3cret@");
-    let at = Endpoint::Sentinel("main".into(), vec![url]);
-    let text = driver.connect(&Config::patient(at.clone())).err().expect("no address").to_string();
-    assert!(text.contains("has no address") && text.matches(&name).count() == 1, "{text}");
+    // Without a login, only the first question notices an address that closes its connections.
+    for (builder, login) in
+        [(Server::redis7().password("s3cret"), "//:s3cret@"), (Server::redis7(), "//")]
+    {
+        let sentinel = Sentinels::lone(builder, &primary).expect("a sentinel");
+        let name = format!("sentinel{}", sentinel.port());
+        let url = url_of(&name, Vec::new).replace("//", login);
+        let config = Config::patient(Endpoint::Sentinel("main".into(), vec![url]));
+        let text = driver.connect(&config).err().expect("no address").to_string();
+        assert!(text.contains("has no address") && text.matches(&name).count() == 1, "{text}");
 
-    let closing = TcpLink::to(sentinel.addr()).expect("a link");
-    closing.cut();
-    let addresses = vec![closing.addr(), sentinel.addr()];
-    url_of(&name, move || addresses.clone());
-    assert!(is_granted_by(
-        &*driver.connect(&Config::patient(at)).expect("a client"),
-        &primary,
-        "k"
-    ));
+        let closing = TcpLink::to(sentinel.addr()).expect("a link");
+        closing.cut();
+        let addresses = vec![closing.addr(), sentinel.addr()];
+        url_of(&name, move || addresses.clone());
+        let client = driver.connect(&config).expect(login);
+        assert!(is_granted_by(&*client, &primary, &name));
+    }
 }
 
 fn name_of_the_system_is_looked_up(driver: &dyn Driver) {

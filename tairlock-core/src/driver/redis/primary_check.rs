@@ -22,9 +22,11 @@ pub(super) fn install(server: &Arc<Server>) {
 }
 
 async fn check(server: Arc<Server>, primary: Address) {
-    // A server that is busy, or that rejects the login, may still be the primary.
+    // A server that is busy or full, or that rejects the login, may still be the primary.
     let is_gone = |error: BackendError| {
-        error.is_connection_error() || error.kind() == BackendErrorKind::ReadOnly
+        error.is_silence()
+            || error.is_readonly_replica()
+            || error.kind() == BackendErrorKind::ReadOnly
     };
     // The first attempt may only find a connection that broke while it was idle.
     let has_failed =

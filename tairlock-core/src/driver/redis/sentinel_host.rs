@@ -2,16 +2,28 @@
 
 use std::{io, net::IpAddr, sync::Arc, time::Duration};
 
-use redis::{Client, Connection, ConnectionAddr, RedisResult};
+use redis::{Client, Connection, ConnectionAddr, RedisError, RedisResult, Value};
 
 use super::{
     address_of,
-    convert::resp2,
+    convert::{connect_error, pipeline, reply, resp2, server_error},
     host_name::{HostName, literal},
     socket_options::with_socket_options,
     with_address,
 };
-use crate::{BackendError, driver::io::Io};
+use crate::{
+    BackendError, BackendErrorKind,
+    dialect::{Batch, Reply},
+    driver::io::Io,
+    time::Timestamp,
+};
+
+/// A new connection, with the replies to its first commands.
+pub(super) struct Opened {
+    pub(super) connection: Connection,
+    pub(super) asked_at: Timestamp,
+    pub(super) replies: Vec<Reply>,
+}
 
 /// One sentinel. All connections to it share the look-ups of its name.
 #[derive(Clone)]
@@ -30,24 +42,49 @@ impl SentinelHost {
         Self { client, name: name.map(HostName::new), io: Arc::clone(io) }
     }
 
-    /// Opens a connection with the login of `client`, and blocks the thread. After the look-up,
-    /// connecting and each reply take at most `timeout`.
-    pub(super) fn connect(&self, client: &Client, timeout: Duration) -> RedisResult<Connection> {
-        let Some(name) = &self.name else { return connect(client, timeout) };
+    /// Opens a connection with the login of `client`, sends `batch`, and blocks the thread. After
+    /// the look-up, connecting and each reply take at most `timeout`.
+    ///
+    /// Only a reply shows that an address works: a proxy without a backend accepts connections too.
+    pub(super) fn open(
+        &self,
+        client: &Client,
+        batch: &Batch,
+        timeout: Duration,
+    ) -> RedisResult<Opened> {
+        let open = |client: &Client| self.open_at(client, batch, timeout);
+        let Some(name) = &self.name else { return open(client) };
         let mut has_moved = false;
         loop {
             let route = name.route_blocking(timeout, self.io.now()).map_err(|error| {
                 // The caller adds the address.
                 io::Error::other(error.to_string().replacen(&format!("{}: ", name.address), "", 1))
             })?;
-            let Some(route) = route else { return connect(client, timeout) };
-            match connect(&with_address(client, &literal(route.address))?, timeout) {
-                Err(error) if error.is_io_error() && name.on_failed(&route) && !has_moved => {
+            let Some(route) = route else { return open(client) };
+            match open(&with_address(client, &literal(route.address))?) {
+                Err(error) if is_unreachable(&error) && name.on_failed(&route) && !has_moved => {
                     has_moved = true
                 }
-                connected => return connected,
+                opened => return opened,
             }
         }
+    }
+
+    fn open_at(&self, sentinel: &Client, batch: &Batch, timeout: Duration) -> RedisResult<Opened> {
+        let sentinel = with_socket_options(&resp2(sentinel)?, None)?;
+        let mut connection = sentinel.get_connection_with_timeout(timeout)?;
+        connection.set_read_timeout(Some(timeout))?;
+        connection.set_write_timeout(Some(timeout))?;
+        let asked_at = self.io.now();
+        connection.send_packed_command(&pipeline(batch).get_packed_pipeline())?;
+        // A sentinel that refuses a connection says so once, and closes it. After a whole pipeline,
+        // redis-rs would report only the end of the connection, as for a dead sentinel.
+        let read = |_| match connection.recv_response()? {
+            Value::ServerError(error) if server_error(&error).is_refusal => Err(error.into()),
+            value => Ok(reply(value)),
+        };
+        let replies = batch.iter().map(read).collect::<RedisResult<_>>()?;
+        Ok(Opened { connection, asked_at, replies })
     }
 
     /// As [`HostName::slow_look_up`].
@@ -56,10 +93,6 @@ impl SentinelHost {
     }
 }
 
-fn connect(sentinel: &Client, timeout: Duration) -> RedisResult<Connection> {
-    let sentinel = with_socket_options(&resp2(sentinel)?, None)?;
-    let connection = sentinel.get_connection_with_timeout(timeout)?;
-    connection.set_read_timeout(Some(timeout))?;
-    connection.set_write_timeout(Some(timeout))?;
-    Ok(connection)
+fn is_unreachable(error: &RedisError) -> bool {
+    connect_error(error, "").kind() == BackendErrorKind::Unreachable
 }

@@ -7,7 +7,7 @@ use redis::{Client, Connection, ConnectionLike as _, RedisError, RedisResult};
 use super::{
     convert::{address, handshake_error, pipeline, reply},
     login::Login,
-    sentinel_host::SentinelHost,
+    sentinel_host::{Opened, SentinelHost},
 };
 use crate::{
     BackendError, BackendErrorKind,
@@ -37,9 +37,7 @@ impl SentinelLink {
             self.connection = Some(connection);
             return Ok(replies);
         }
-        let (mut connection, sentinel) = self.open()?;
-        let replies =
-            send(&mut connection, batch).map_err(|error| self.error(&error, &sentinel))?;
+        let (Opened { connection, replies, .. }, _) = self.open(batch)?;
         self.connection = Some(connection);
         Ok(replies)
     }
@@ -48,14 +46,15 @@ impl SentinelLink {
         self.connection = None;
     }
 
-    /// Opens a connection for the caller. It also returns the client whose login was accepted.
-    pub(super) fn open(&self) -> Result<(Connection, Client), BackendError> {
+    /// Opens a connection for the caller, and sends `batch`. It also returns the client whose login
+    /// was accepted.
+    pub(super) fn open(&self, batch: &Batch) -> Result<(Opened, Client), BackendError> {
         loop {
             let (sentinel, issued) = self.login.client_blocking(&self.sentinel.client)?;
-            match self.sentinel.connect(&sentinel, self.timeout) {
-                Ok(connection) => {
+            match self.sentinel.open(&sentinel, batch, self.timeout) {
+                Ok(opened) => {
                     self.login.on_accepted();
-                    return Ok((connection, sentinel));
+                    return Ok((opened, sentinel));
                 }
                 Err(error) => {
                     self.login.on_failed(self.error(&error, &sentinel), issued.as_ref())?
@@ -65,14 +64,23 @@ impl SentinelLink {
     }
 
     /// Explains the `error` of a new connection to `sentinel`.
-    pub(super) fn error(&self, error: &RedisError, sentinel: &Client) -> BackendError {
+    fn error(&self, error: &RedisError, sentinel: &Client) -> BackendError {
         if error.is_timeout() {
             let address = address(sentinel.get_connection_info());
             let text = format!("{address}: the sentinel did not reply within {:?}", self.timeout);
             return BackendError::new(BackendErrorKind::Unreachable, text).into_connect_timeout();
         }
-        self.login.explain(handshake_error(error, sentinel))
+        let mut explained = self.login.explain(handshake_error(error, sentinel));
+        explained.is_refusal |= is_rejected_certificate(error);
+        explained
     }
+}
+
+/// Returns whether either side has rejected the other's certificate. With native-tls, only the
+/// text tells that from a connection that was closed.
+fn is_rejected_certificate(error: &RedisError) -> bool {
+    let text = error.to_string();
+    text.contains("certificate") || text.contains("alert")
 }
 
 pub(super) fn send(connection: &mut Connection, batch: &Batch) -> RedisResult<Vec<Reply>> {

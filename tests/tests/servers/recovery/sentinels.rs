@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use redis::cmd;
 use tairlock::Error;
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
@@ -17,6 +18,7 @@ use super::{lock, patient, server};
 for_each_driver!(
     stray_sentinel_makes_no_second_holder,
     service_address_moves_a_client_only_from_a_failed_primary,
+    primary_at_its_limit_of_clients_has_not_failed,
 );
 
 /// Two servers, each with a sentinel that names it at epoch 0.
@@ -67,4 +69,19 @@ fn service_address_moves_a_client_only_from_a_failed_primary(driver: &dyn Driver
     guard.extend(HANG_TIMEOUT).expect("the lease");
     primary.kill();
     wait_until("a reply of the other server", || matches!(client.inspect(b"k"), Ok(None)));
+}
+
+/// The client moved to the empty server, because the primary refused the connection for its check.
+fn primary_at_its_limit_of_clients_has_not_failed(driver: &dyn Driver) {
+    let [(right, primary), (stray, _empty)] = right_and_stray();
+    let service = [Proxy::start(right.addr()).expect("a proxy")];
+    let client = under(driver, &service, HANG_TIMEOUT).expect("a client");
+    let mut cli = primary.cli();
+    cmd("SET").arg("k").arg("a holder").exec(&mut cli).expect("SET");
+    cmd("CONFIG").arg(&["SET", "maxclients", "1"]).exec(&mut cli).expect("CONFIG");
+    cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).exec(&mut cli).expect("KILL");
+    replace(&service[0], &stray);
+    cmd("CONFIG").arg(&["SET", "maxclients", "100"]).exec(&mut cli).expect("CONFIG");
+    wait_until("a reply", || client.inspect(b"k").is_ok());
+    assert!(client.try_acquire(&lock("k")).expect("a reply").is_none());
 }
