@@ -27,7 +27,7 @@ pub enum BackendErrorKind {
     NoQuorum,
     /// The server lacks a command that the operation requires.
     Unsupported,
-    /// The server's configuration or the connection settings do not allow the operation.
+    /// The server's configuration, the connection settings or an ended runtime prevent the call.
     Config,
     /// The server's reply does not fit the operation.
     UnexpectedReply,

@@ -2,14 +2,15 @@
 
 use std::{
     future::{Future, poll_fn},
-    sync::mpsc,
+    sync::{Arc, mpsc},
     task::Poll,
     thread,
     time::Duration,
 };
 
+use futures_util::future::poll_immediate;
 use tairlock::{Client, Error, LockGuard, LossReason, ReleaseOutcome};
-use tairlock_tests::{HANG_TIMEOUT, Proxy, Server};
+use tairlock_tests::{HANG_TIMEOUT, Proxy, Server, real_time::wait_until};
 use tokio::runtime::{Builder, Runtime};
 
 /// Long enough for several renewals of [`TTL`], and for its end without them.
@@ -79,6 +80,58 @@ fn client_outlives_its_first_runtime() {
     smol::block_on(release(guards.1));
     assert!(smol::block_on(client.close()));
     assert_eq!(keys(&server), 0);
+}
+
+/// The update spawned its commit again and again, so that the process never exited.
+#[test]
+fn update_in_block_on_ends_with_its_runtime() {
+    let server = server();
+    let proxy = Arc::new(Proxy::start(server.addr()).expect("a proxy"));
+    let runtime = Runtime::new().expect("a runtime");
+    let builder = Client::builder().url(proxy.url()).connect_timeout(HANG_TIMEOUT);
+    let client = runtime.block_on(builder.response_timeout(HANG_TIMEOUT).build());
+    let client = client.expect("a client");
+    let handle = runtime.handle().clone();
+    let add_one = |key: &str| {
+        let counter = client.versioned::<u64>(key).default(0).timeout(HANG_TIMEOUT);
+        let proxy = Arc::clone(&proxy);
+        let body = move |count: &mut u64| {
+            *count += 1;
+            // From the third write of a value on, nothing gets a reply.
+            if *count == 3 {
+                proxy.hold();
+            }
+            Ok::<_, Error>(())
+        };
+        Box::pin(async move { counter.update(body).await })
+    };
+    let reader = tairlock_sync::Client::builder().url(server.url()).connect_timeout(HANG_TIMEOUT);
+    let reader = reader.response_timeout(HANG_TIMEOUT).build().expect("a client");
+    let stored = |key| reader.versioned::<u64>(key).read().expect("a reply").map(|it| it.value);
+    // The second write loads the script.
+    for _ in 0..2 {
+        runtime.block_on(add_one("sent")).expect("an update");
+    }
+
+    let mut sent = add_one("sent");
+    wait_until("the server has the write", || {
+        handle.block_on(poll_immediate(&mut sent)).is_none() && stored("sent") == Some(3)
+    });
+    let mut reading = add_one("unread");
+    assert!(handle.block_on(poll_immediate(&mut reading)).is_none());
+    drop(runtime);
+    let [sent, reading, late] = [sent, reading, add_one("late")].map(|update| {
+        let handle = handle.clone();
+        let caller = thread::spawn(move || handle.block_on(update));
+        wait_until("the update has ended", || caller.is_finished());
+        caller.join().expect("no panic").expect_err("no runtime")
+    });
+    assert!(matches!(sent, Error::MaybeCommitted { .. }), "{sent}");
+    for (key, error) in [("unread", reading), ("late", late)] {
+        // A caller that repeats transient errors would keep its process alive too.
+        assert!(matches!(error, Error::Backend { .. }) && !error.is_transient(), "{error}");
+        assert_eq!(stored(key), None);
+    }
 }
 
 #[test]

@@ -255,6 +255,7 @@ fn closed_client_makes_one_last_attempt_at_once() {
     client.append(&mut update, "x", at(0));
     server.deliveries = vec![Delivery::Refused(BackendErrorKind::NotReady); 3];
     let mut commit = client.commit.take().unwrap();
+    assert_eq!(run(&mut commit, &mut server, at(0)), Ok(CommitProgress::Yield), "to its task");
     assert!(run(&mut commit, &mut server, at(0)).is_err(), "a pause");
     values.close();
     assert_eq!(run(&mut commit, &mut server, at(0)), Ok(CommitProgress::Ended));
