@@ -39,11 +39,12 @@ impl ContainedSpan {
     }
 
     /// Emits `event` to the span's subscriber. On the lease manager's thread, the default
-    /// subscriber may be another one.
+    /// subscriber may be another one. It sets no default needlessly: see [`is_global`].
     pub(super) fn tell(&self, event: impl Fn()) {
-        match self.span {
-            Some(_) => self.call(|dispatch, _| dispatcher::with_default(dispatch, event)),
-            None => event(),
+        if self.span.is_some() && (self.is_scoped || !dispatcher::get_default(is_global)) {
+            self.call(|dispatch, _| dispatcher::with_default(dispatch, event));
+        } else {
+            event();
         }
     }
 
@@ -87,6 +88,8 @@ impl Drop for ContainedSpan {
             && let Some(dispatch) = span.with_subscriber(|(_, dispatch)| dispatch.clone())
         {
             self.in_scope(&dispatch, || drop(span));
+            // This may be the last reference to a scoped subscriber, whose drop may panic too.
+            contained(|| drop(dispatch));
         }
     }
 }

@@ -213,6 +213,14 @@ fn worker_events_reach_the_callers_subscriber(driver: &dyn Driver) {
         "only the caller's subscriber gets it"
     );
     drop(guard);
+
+    // The opposite case: a lock of the global subscriber is released under a scoped one.
+    let name = crate::name(driver, "global");
+    let guard = take(&*client, &options(name));
+    test_server.delete(name.as_bytes());
+    let subscriber = Registry::default().with(Warnings(Arc::clone(&warnings)));
+    _ = tracing::subscriber::with_default(subscriber, || guard.release());
+    wait_until("the loss is logged", || recorder::store().recorded("lease lost", name).len() == 1);
 }
 
 /// Counts the spans called `request` that have closed.
@@ -233,7 +241,9 @@ fn spans_close_in_the_callers_subscriber(driver: &dyn Driver) {
     let (guard, task) = tracing::subscriber::with_default(subscriber, || {
         let request = || tracing::info_span!("request");
         let guard = request().in_scope(|| take(&*client, &options(name(driver, "closing"))));
-        (guard, request().in_scope(|| CallerSpan::current().instrument(async {})))
+        // The end of a span closes its parent through the default subscriber.
+        let handler = request().in_scope(|| tracing::info_span!("handler"));
+        (guard, handler.in_scope(|| CallerSpan::current().instrument(async {})))
     });
     // Work that outlives its caller enters and leaves the span under another subscriber.
     assert_eq!((task.now_or_never(), closed.load(Ordering::Relaxed)), (Some(()), 1));

@@ -242,6 +242,36 @@ fn blocking_calls_end_as_usual() {
     });
 }
 
+/// A wait that outlives the scope of its subscriber has the last reference to that subscriber.
+#[tokio::test]
+async fn subscriber_that_panics_in_its_drop_fails_no_call() {
+    use tracing_subscriber::{Layer, layer::SubscriberExt as _, registry};
+
+    struct FailedFlush(Arc<AtomicBool>);
+
+    impl<S: Subscriber> Layer<S> for FailedFlush {}
+
+    impl Drop for FailedFlush {
+        fn drop(&mut self) {
+            self.0.store(true, Relaxed);
+            resume_unwind(Box::new("the flush has failed"));
+        }
+    }
+
+    crate::recorder::listen();
+    let store = tairlock::testing::TestStore::new();
+    let elsewhere = store.hold("flush");
+    let lock = store.client().lock("flush").wait(WAIT);
+    let mut call = Box::pin(lock.acquire());
+    let has_panicked = Arc::new(AtomicBool::new(false));
+    let subscriber = registry().with(FailedFlush(Arc::clone(&has_panicked)));
+    let polled = tracing::subscriber::with_default(subscriber, || (&mut call).now_or_never());
+    assert!(polled.is_none() && !has_panicked.load(Relaxed));
+    drop(elsewhere);
+    drop(store.run(call).await.expect("a free lock"));
+    assert!(has_panicked.load(Relaxed));
+}
+
 /// OpenTelemetry and Prometheus would append `_ratio` to its name, so that its alert never fires.
 #[test]
 fn no_gauge_has_a_unit() {

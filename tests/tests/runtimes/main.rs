@@ -4,6 +4,7 @@ mod blocked_executor;
 mod entry_attributes;
 mod forks;
 mod frozen;
+mod global_subscriber;
 #[path = "../../../examples/wallet/src/isolate.rs"]
 mod isolate;
 mod own_process;
