@@ -50,7 +50,8 @@ fn every_error() -> [Error; 20] {
 #[test]
 fn only_a_busy_lock_skips_the_call() {
     type Output = Result<(), Error>;
-    let policies: [(_, fn(Error) -> Output); 4] = [
+    type Policy = fn(Error) -> Output;
+    let policies: [(_, Policy); 4] = [
         ("a lock", |error| failure::skip::<Output>().not_acquired(error)),
         ("a lock with or_else", |error| failure::skip_or_else(Output::Err).not_acquired(error)),
         ("a run", |error| run_outcome::<Output, ()>().skip().on_error(error)),

@@ -52,6 +52,7 @@ pub fn max_hold_or(lock: Lock, limit: Duration) -> Lock {
 }
 
 /// Returns the name of `lock`. A lock whose key or setter has failed has lost its name.
+#[must_use]
 pub fn name_of(lock: &Lock) -> Option<&'static str> {
     lock.request.as_ref().ok()?.name
 }
