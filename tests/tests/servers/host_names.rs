@@ -173,6 +173,16 @@ fn name_of_a_sentinel_is_followed_from_no_address_to_a_live_one(driver: &dyn Dri
         url_of(&name, move || addresses.clone());
         let client = driver.connect(&config).expect(login);
         assert!(is_granted_by(&*client, &primary, &name));
+
+        // Only the refusal shows that the sentinel runs, whichever address is tried last.
+        let [full] = servers();
+        let mut last_client = full.cli();
+        let limit = ["SET", "maxclients", "1"];
+        redis::cmd("CONFIG").arg(&limit).exec(&mut last_client).expect("CONFIG");
+        let addresses = vec![full.addr(), closing.addr()];
+        url_of(&name, move || addresses.clone());
+        let text = driver.connect(&config).err().expect("a refusal").to_string();
+        assert!(text.contains("max number of clients"), "{text}");
     }
 }
 

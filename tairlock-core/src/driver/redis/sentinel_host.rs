@@ -54,18 +54,23 @@ impl SentinelHost {
     ) -> RedisResult<Opened> {
         let open = |client: &Client| self.open_at(client, batch, timeout);
         let Some(name) = &self.name else { return open(client) };
-        let mut has_moved = false;
+        let mut first_error = None;
         loop {
             let route = name.route_blocking(timeout, self.io.now()).map_err(|error| {
                 // The caller adds the address.
                 io::Error::other(error.to_string().replacen(&format!("{}: ", name.address), "", 1))
             })?;
             let Some(route) = route else { return open(client) };
-            match open(&with_address(client, &literal(route.address))?) {
-                Err(error) if is_unreachable(&error) && name.on_failed(&route) && !has_moved => {
-                    has_moved = true
-                }
-                opened => return opened,
+            let error = match open(&with_address(client, &literal(route.address))?) {
+                Ok(opened) => return Ok(opened),
+                Err(error) => error,
+            };
+            let has_other = is_unreachable(&error) && name.on_failed(&route);
+            match first_error {
+                None if has_other => first_error = Some(error),
+                // The sentinel has refused the client, so it runs and keeps its veto.
+                Some(first) if connect_error(&first, "").is_refusal => return Err(first),
+                _ => return Err(error),
             }
         }
     }

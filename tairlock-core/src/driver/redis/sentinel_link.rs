@@ -77,10 +77,11 @@ impl SentinelLink {
 }
 
 /// Returns whether either side has rejected the other's certificate. With native-tls, only the
-/// text tells that from a connection that was closed.
+/// text tells that from a connection that was closed. Other alerts may be those of a proxy whose
+/// sentinel is dead.
 fn is_rejected_certificate(error: &RedisError) -> bool {
-    let text = error.to_string();
-    text.contains("certificate") || text.contains("alert")
+    let text = error.to_string().to_ascii_lowercase().replace(' ', "");
+    text.contains("certificate") || text.contains("unknownca")
 }
 
 pub(super) fn send(connection: &mut Connection, batch: &Batch) -> RedisResult<Vec<Reply>> {
