@@ -59,15 +59,15 @@ impl Member {
         timeout: Duration,
     ) -> Result<SharedConnection, BackendError> {
         let connected = self.backend.connection(role, timeout).await;
+        let now = self.io.now();
         match &connected {
             Err(error) => {
-                let now = self.io.now();
                 let change = lock(&self.health).on_no_connection(error, began, now);
                 self.report(change);
             }
             // A renewal may have borrowed an old connection of the callers, which proves nothing.
             Ok(_) if self.backend.open_connection(role).is_none() => {}
-            Ok(_) => lock(&self.health).on_connection(),
+            Ok(_) => lock(&self.health).on_connection(now),
         }
         connected
     }

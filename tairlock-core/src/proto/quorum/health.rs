@@ -84,7 +84,7 @@ struct Fault {
     first_sent: Timestamp,
     first_failed: Timestamp,
     is_lasting: bool,
-    /// Whether the last of these requests has lost its connection, or has got none.
+    /// Whether the last of these requests has got no connection, or has lost an old one.
     lacks_connection: bool,
 }
 
@@ -107,6 +107,8 @@ pub(crate) struct MemberHealth {
     faults: [Option<Fault>; 4],
     /// The number of won votes in a row that have ended before the member's reply.
     missed_grants: u32,
+    /// The time at which a connection has last opened.
+    connected_at: Option<Timestamp>,
     reported: Reported,
     /// The time for which the member must work before it has returned. Each relapse lengthens it.
     probation: Duration,
@@ -143,7 +145,8 @@ impl MemberHealth {
     ///
     /// Otherwise: a server closes idle connections, each rare vote fails on one, and ends before a
     /// distant member has its next connection. So a healthy member would only ever fail.
-    pub(crate) fn on_connection(&mut self) {
+    pub(crate) fn on_connection(&mut self, now: Timestamp) {
+        self.connected_at = Some(now);
         self.faults[Proof::Reply as usize].take_if(|fault| fault.lacks_connection);
     }
 
@@ -195,7 +198,9 @@ impl MemberHealth {
         sent: Timestamp,
         now: Timestamp,
     ) -> Option<HealthChange> {
-        let lacks_connection = error.kind() == BackendErrorKind::Unreachable;
+        // If new connections break too, the next one proves nothing.
+        let has_new_connection = self.connected_at.is_some_and(|at| now.since(at) < LASTING);
+        let lacks_connection = error.kind() == BackendErrorKind::Unreachable && !has_new_connection;
         let Some(fault) = &mut self.faults[proof as usize] else {
             self.faults[proof as usize] = Some(Fault {
                 first_sent: sent,

@@ -132,15 +132,18 @@ fn distant_member_delays_no_release_until_it_is_in_time_again() {
 }
 
 #[test]
-fn new_connection_ends_only_a_fault_of_connections() {
-    let closed = Err(BackendError::ambiguous(BackendErrorKind::Unreachable, "closed"));
-    for (reply, warnings) in [(closed, 0), (silence(), 1), (refusal("LOADING"), 1)] {
+fn new_connection_ends_only_a_fault_of_idle_connections() {
+    let closed = || Err(BackendError::ambiguous(BackendErrorKind::Unreachable, "closed"));
+    for (reply, idle_seconds, warnings) in
+        [(closed(), 60, 0), (closed(), 0, 1), (silence(), 60, 1), (refusal("LOADING"), 60, 1)]
+    {
         let mut member = Watched::default();
         for _ in 0..100 {
             member.play(100, &[(acquire("a"), reply.clone())]);
-            member.health.on_connection();
+            member.health.on_connection(member.now);
+            member.now = member.now + Duration::from_secs(idle_seconds);
         }
-        assert_eq!(member.log.len(), warnings, "{reply:?}");
+        assert_eq!(member.log.len(), warnings, "{reply:?} after {idle_seconds} s");
     }
 }
 
