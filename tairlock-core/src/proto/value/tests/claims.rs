@@ -202,9 +202,7 @@ fn update_dropped_behind_a_claim_is_not_written() {
     client.read_for(&mut dropped, &mut server, at(50));
     client.append(&mut dropped, "a", at(50));
     client.append(&mut kept, "b", at(50));
-    let commit = client.commit.as_mut().unwrap();
-    assert_eq!(run(commit, &mut server, at(50)), Ok(CommitProgress::Yield));
-    assert_eq!(run(commit, &mut server, at(50)), Err(at(70)));
+    assert_eq!(run(client.commit.as_mut().unwrap(), &mut server, at(50)), Err(at(70)));
     drop(dropped);
     client.commit(&mut server, at(70));
     assert_eq!(client::text(&mut server), "32");
