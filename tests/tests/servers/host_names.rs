@@ -178,7 +178,7 @@ fn name_of_a_sentinel_is_followed_from_no_address_to_a_live_one(driver: &dyn Dri
         let [full] = servers();
         let mut last_client = full.cli();
         let limit = ["SET", "maxclients", "1"];
-        redis::cmd("CONFIG").arg(&limit).exec(&mut last_client).expect("CONFIG");
+        cmd("CONFIG").arg(&limit).exec(&mut last_client).expect("CONFIG");
         let addresses = vec![full.addr(), closing.addr()];
         url_of(&name, move || addresses.clone());
         let text = driver.connect(&config).err().expect("a refusal").to_string();
