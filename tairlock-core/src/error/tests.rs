@@ -52,9 +52,12 @@ fn error_text_names_the_values_and_the_remedy() {
     let error = || BackendError::ambiguous(Timeout, "late");
     let other_kind =
         Error::OtherKind { key: key(), wanted: LockKind::Exclusive, found: LockKind::ReadWrite };
+    let [wanted, found] = [5, 3].map(|permits| LockKind::Semaphore { permits });
+    let other_number = Error::OtherKind { key: key(), wanted, found };
     let undecodable = Error::Decode { key: key(), codec: "JSON", reason: "cut".to_owned() };
     let unexamined = Error::Backend { key: None, operation: Operation::Diagnose, error: error() };
     for (error, part) in [
+        (other_number, "or set `adopt_permits` while it changes"),
         (timed_out(false), "within 3s; pass a longer `wait`"),
         (timed_out(true), "data, which `force_release` would delete"),
         (lost(LossReason::MaxHold), "; finish sooner, or raise `max_hold`"),
