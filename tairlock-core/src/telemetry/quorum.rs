@@ -1,12 +1,13 @@
 //! [`MemberTelemetry`]: the events and the gauge of a quorum's members that do not vote.
 
-use std::sync::Mutex;
-
 use super::{
     contained::emit,
     metrics::{self, GaugeGuard},
 };
-use crate::{BackendError, sync::lock_ignoring_poison};
+use crate::{
+    BackendError,
+    sync::{Mutex, lock_ignoring_poison},
+};
 
 /// Counts one member in the gauge while it fails, and until its client is dropped.
 #[derive(Debug)]
