@@ -4,8 +4,9 @@ use crate::{Token, time::Timestamp};
 
 /// The tokens of one acquisition.
 ///
-/// A token is never used again once a release was sent for it. Otherwise: the release is late, the next attempt is granted, the
-/// release arrives and deletes the key, and another client gets the lock beside this one.
+/// A token is never used again while a release for it may still arrive. Otherwise: the release is
+/// late, the next attempt is granted, the release arrives and deletes the key, and another client
+/// gets the lock beside this one.
 #[derive(Debug)]
 pub(super) struct Tokens {
     first: Token,
