@@ -47,7 +47,7 @@ impl Connection for QuorumConnection {
             let unacked = lock(&self.unacked).clone();
             let awaited = all.iter().map(|member| lock(&member.health).awaited(op));
             let request = QuorumRequest::to_members(op, *quorum, self.asked, timeout, unacked);
-            let request = Mutex::new(request.awaiting(*quorum, awaited));
+            let request = Mutex::new(request.awaiting(awaited));
             let output = Vote::run(&self.routes, &request, timeout).await;
             let request = lock(&request);
             *lock(&self.unacked) = request.unacked();

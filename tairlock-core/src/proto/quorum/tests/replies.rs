@@ -30,9 +30,8 @@ impl Round {
     fn beside(op: &Op, awaited: Awaited, is_connecting: bool) -> (Self, Option<RequestId>) {
         let quorum = Quorum::new(3, None).unwrap();
         let request = QuorumRequest::new(op, quorum, TIMEOUT, UnackedReleases::none(quorum));
-        let mut round = Self::start(
-            request.awaiting(quorum, [Awaited::Always, Awaited::Always, awaited].into_iter()),
-        );
+        let mut round =
+            Self::start(request.awaiting([Awaited::Always, Awaited::Always, awaited].into_iter()));
         let connecting = is_connecting.then(|| round.request.on_connecting());
         (round, connecting)
     }
@@ -392,7 +391,7 @@ fn failing_member_is_counted_when_its_vote_is_needed() {
 fn withdrawn_acquire_is_not_sent_during_the_rollback() {
     let quorum = Quorum::new(3, Some(3)).unwrap();
     let request = QuorumRequest::new(&acquire("a"), quorum, TIMEOUT, UnackedReleases::none(quorum));
-    let mut round = Round::start(request.awaiting(quorum, [Awaited::IfConnected; 3].into_iter()));
+    let mut round = Round::start(request.awaiting([Awaited::IfConnected; 3].into_iter()));
     let id = round.request.on_connecting();
     round.replies([Ok(Response::Granted), Ok(Response::Busy)]);
     assert!(!round.request.on_connected(id));
@@ -401,11 +400,10 @@ fn withdrawn_acquire_is_not_sent_during_the_rollback() {
 }
 
 #[test]
-fn vote_waits_for_all_members_if_a_majority_has_failed() {
+fn vote_waits_for_all_members_if_all_have_failed() {
     let quorum = Quorum::new(3, None).unwrap();
     let request = QuorumRequest::new(&acquire("a"), quorum, TIMEOUT, UnackedReleases::none(quorum));
-    let awaited = [Awaited::Always, Awaited::Never, Awaited::Never];
-    let mut round = Round::start(request.awaiting(quorum, awaited.into_iter()));
+    let mut round = Round::start(request.awaiting([Awaited::Never; 3].into_iter()));
     round.replies([Ok(Response::Busy), Ok(Response::Busy)]);
     round.reply(2, Ok(Response::Busy));
     assert_eq!(round.output, Some(Ok(Response::Busy)));
