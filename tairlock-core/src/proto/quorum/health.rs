@@ -23,9 +23,8 @@ const FIRST_PROBATION: Duration = Duration::from_secs(4);
 const LONGEST_PROBATION: Duration = Duration::from_secs(300);
 
 /// Whether a decided vote waits for a member's reply.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Awaited {
-    #[default]
     Always,
     /// The member refuses some requests. That takes no time, but its next connection may.
     IfConnected,
