@@ -1,6 +1,8 @@
 -- Returns the state and the holders of a lock with permits. With `deletes`, it ends their leases.
 local function main(deletes)
   local state = redis.call('HGET', KEYS[1], 'state')
+  -- The client has just found a key that is no string, but its last holder may have left since.
+  if not state and redis.call('EXISTS', KEYS[1]) == 0 then return {'gone'} end
   -- Another program's hash may have a field of that name too, and is never deleted.
   if not state or not string.find(state, '^%w+ %d+ %d+ %d+') then return {} end
   local fields = redis.call('HGETALL', KEYS[1])

@@ -17,6 +17,7 @@ pub(super) const CASES: &[Case] = &[
     renewed_permit_is_released_on_a_full_server,
     unreadable_record_is_refused_and_kept,
     forced_release_keeps_a_foreign_hash,
+    lock_that_is_released_between_two_round_trips_is_free,
     denied_read_is_neither_a_free_nor_a_lost_lock,
     shorter_lease_brings_the_next_look_forward,
     late_claim_keeps_the_exact_end_of_a_longer_lease,
@@ -94,6 +95,21 @@ fn forced_release_keeps_a_foreign_hash(server: &mut Session) -> Checked {
     server.given(&["HSET k state shipped"])?;
     server.answers(&Op::ForceRelease(key("k")), "WrongType")?;
     server.reads("HGET k state", "shipped")
+}
+
+/// The first round trip only finds that the key is no string, and the second reads the holders.
+fn lock_that_is_released_between_two_round_trips_is_free(server: &mut Session) -> Checked {
+    const HELD: &str = "HSET k state 'semaphore 2 1 $future' a '1 $future'";
+    for op in [Op::Inspect(key("k")), Op::ForceRelease(key("k"))] {
+        server.given(&[HELD])?;
+        server.answers_beside(&op, Some("DEL k"), "Ok(KeyMissing)")?;
+        server.given(&["HSET k name foreign"])?;
+        server.answers(&op, "WrongType")?;
+    }
+    // A user who only reads the holders has never needed this command.
+    server.given(&[HELD])?;
+    server.deny("exists")?;
+    server.answers(&Op::Inspect(key("k")), "Ok(Holders")
 }
 
 fn denied_read_is_neither_a_free_nor_a_lost_lock(server: &mut Session) -> Checked {

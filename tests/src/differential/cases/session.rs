@@ -97,6 +97,17 @@ impl Session {
     /// Executes `op`, and checks that the `Debug` form of its answer contains `expected`.
     #[track_caller]
     pub(super) fn answers(&mut self, op: &Op, expected: &str) -> Checked {
+        self.answers_beside(op, None, expected)
+    }
+
+    /// As [`Self::answers`], with another client's command before the second round trip.
+    #[track_caller]
+    pub(super) fn answers_beside(
+        &mut self,
+        op: &Op,
+        mut concurrent_write: Option<&'static str>,
+        expected: &str,
+    ) -> Checked {
         let capabilities = Capabilities::default();
         capabilities.set_coalescing(true);
         capabilities.force(OpKind::Release, "EVALSHA");
@@ -111,6 +122,9 @@ impl Session {
             let (batch, coalesced) = coalesce(exchange.next_batch());
             if let Some(answer) = exchange.on_replies(coalesced.expand(self.send(batch))) {
                 break format!("{answer:?}");
+            }
+            if let Some(command) = concurrent_write.take() {
+                self.run(command)?;
             }
         };
         verdict(answer.contains(&expand(expected)), expected, &answer)
