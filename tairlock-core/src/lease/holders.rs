@@ -51,7 +51,8 @@ impl Holders {
             Ok(Response::KeyMissing) => Ok(Self::default()),
             Ok(Response::Holder(_)) => Err(other_kind(options, LockKind::Exclusive)),
             Ok(Response::Holders(PermitHolders { kind, waiting, holders })) => {
-                if kind != options.kind() {
+                let is_adopted = options.adopts_permits && kind.name() == options.kind().name();
+                if kind != options.kind() && !is_adopted {
                     return Err(other_kind(options, kind));
                 }
                 let holders =
@@ -142,6 +143,19 @@ mod tests {
         let shown: Vec<_> = (&all).into_iter().map(shown).collect();
         assert_eq!(shown, [(true, 2, ttl), (false, 3, ttl)]);
         assert!(inspect(Response::KeyMissing).unwrap().is_empty());
+    }
+
+    #[test]
+    fn semaphore_that_adopts_permits_reads_the_holders_of_another_number() {
+        let read = |adopts_permits, kind| {
+            let reply = Response::Holders(PermitHolders { kind, waiting: 4, holders: Vec::new() });
+            let options = LockOptions { adopts_permits, ..semaphore() };
+            Holders::from_reply(&options, Ok(reply), |_| false).map(|all| all.waiting())
+        };
+        let smaller = LockKind::Semaphore { permits: 3 };
+        assert!(matches!(read(true, smaller), Ok(4)));
+        assert!(matches!(read(false, smaller), Err(Error::OtherKind { .. })));
+        assert!(matches!(read(true, LockKind::ReadWrite), Err(Error::OtherKind { .. })));
     }
 
     #[test]
