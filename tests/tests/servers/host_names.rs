@@ -179,10 +179,19 @@ fn name_of_a_sentinel_is_followed_from_no_address_to_a_live_one(driver: &dyn Dri
         let mut last_client = full.cli();
         let limit = ["SET", "maxclients", "1"];
         cmd("CONFIG").arg(&limit).exec(&mut last_client).expect("CONFIG");
-        let addresses = vec![full.addr(), closing.addr()];
-        url_of(&name, move || addresses.clone());
-        let text = driver.connect(&config).err().expect("a refusal").to_string();
-        assert!(text.contains("max number of clients"), "{text}");
+        for second_look_up_fails in [false, true] {
+            let addresses = vec![full.addr(), closing.addr()];
+            let count = AtomicUsize::new(0);
+            // The client above may still look its own name up.
+            let url = url_of(&format!("{name}{second_look_up_fails}"), move || {
+                let is_second = count.fetch_add(1, Relaxed) % 2 == 1;
+                if is_second && second_look_up_fails { Vec::new() } else { addresses.clone() }
+            });
+            let urls = vec![url.replace("//", login)];
+            let config = Config::patient(Endpoint::Sentinel("main".into(), urls));
+            let text = driver.connect(&config).err().expect("a refusal").to_string();
+            assert!(text.contains("max number of clients"), "{text}");
+        }
     }
 }
 

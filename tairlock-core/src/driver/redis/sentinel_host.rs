@@ -54,25 +54,28 @@ impl SentinelHost {
     ) -> RedisResult<Opened> {
         let open = |client: &Client| self.open_at(client, batch, timeout);
         let Some(name) = &self.name else { return open(client) };
-        let mut first_error = None;
-        loop {
+        // A failure also tells whether the name has another address.
+        let attempt = || -> Result<Opened, (RedisError, bool)> {
             let route = name.route_blocking(timeout, self.io.now()).map_err(|error| {
                 // The caller adds the address.
-                io::Error::other(error.to_string().replacen(&format!("{}: ", name.address), "", 1))
+                let text = error.to_string().replacen(&format!("{}: ", name.address), "", 1);
+                (io::Error::other(text).into(), false)
             })?;
-            let Some(route) = route else { return open(client) };
-            let error = match open(&with_address(client, &literal(route.address))?) {
-                Ok(opened) => return Ok(opened),
-                Err(error) => error,
-            };
-            let has_other = is_unreachable(&error) && name.on_failed(&route);
-            match first_error {
-                None if has_other => first_error = Some(error),
-                // The sentinel has refused the client, so it runs and keeps its veto.
-                Some(first) if connect_error(&first, "").is_refusal => return Err(first),
-                _ => return Err(error),
+            let Some(route) = route else { return open(client).map_err(|error| (error, false)) };
+            let opened = with_address(client, &literal(route.address)).and_then(|it| open(&it));
+            opened.map_err(|error| {
+                let has_other = is_unreachable(&error) && name.on_failed(&route);
+                (error, has_other)
+            })
+        };
+        attempt().or_else(|(first, has_other)| {
+            if !has_other {
+                return Err(first);
             }
-        }
+            // A sentinel that has refused the client runs, so it keeps its veto.
+            let has_refused = connect_error(&first, "").is_refusal;
+            attempt().map_err(|(second, _)| if has_refused { first } else { second })
+        })
     }
 
     fn open_at(&self, sentinel: &Client, batch: &Batch, timeout: Duration) -> RedisResult<Opened> {
