@@ -47,7 +47,9 @@ fn leader_has_a_fence_only_if_its_record_is_a_string(server: &mut Session) -> Ch
     server.given(&["SET $fence '7 a'"])?;
     server.answers(&inspect, "[Ok(KeyMissing), Ok(Holder")?;
     server.given(&["RPUSH $fence x"])?;
-    server.answers(&inspect, "[Ok(KeyMissing), Ok(KeyMissing)]")
+    server.answers(&inspect, "[Ok(KeyMissing), Ok(KeyMissing)]")?;
+    server.run("SET k a")?;
+    server.answers(&inspect, "Ok(KeyMissing)]")
 }
 
 fn repeated_resumption_gets_its_whole_ttl(server: &mut Session) -> Checked {
