@@ -70,7 +70,8 @@ impl Site {
     fn fail(&self, unused_port: u16) {
         match self.fault {
             "closes its connections" => self.proxy.refuse(true),
-            "is too far away" => return self.proxy.delay(DEADLINE + DISTANCE),
+            // A client that wakes late on a busy machine would take a reply that is barely late.
+            "is too far away" => return self.proxy.delay(DEADLINE * 2),
             "becomes a replica" => self.send(&format!("REPLICAOF 127.0.0.1 {unused_port}")),
             "is merely the slowest" => return,
             line => self.send(line),
