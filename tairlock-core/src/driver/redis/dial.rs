@@ -91,18 +91,26 @@ pub(super) fn dial_error(error: &RedisError, client: &Client) -> BackendError {
 }
 
 /// Returns the server's own reason to refuse a connection if it gives one, otherwise `error`.
-///
-/// It asks on a thread, because an async connection of redis-rs drops a reply that comes before its
-/// command.
 pub(super) async fn explain(
     endpoint: &Endpoint,
     located: &Located,
     error: BackendError,
 ) -> BackendError {
-    let Ok((client, _)) = located.direct() else { return error };
+    ask_on_thread(endpoint, located, refusal).await.flatten().unwrap_or(error)
+}
+
+/// Returns the result of `ask`, which opens a blocking connection; `None` if it could not run.
+///
+/// An async connection of redis-rs drops a reply that comes before its command, as a refusal does.
+pub(super) async fn ask_on_thread<T: Clone + Send + Sync + 'static>(
+    endpoint: &Endpoint,
+    located: &Located,
+    ask: fn(&Client, Duration) -> T,
+) -> Option<T> {
+    let (client, _) = located.direct().ok()?;
     let (outcome, lead) = Arc::<SharedAttempt<_>>::default().join();
     let timeout = endpoint.timeouts().connect / 2;
-    let ask = move || _ = lead.map(|lead| lead.finish(Ok(refusal(&client, timeout))));
+    let ask = move || _ = lead.map(|lead| lead.finish(Ok(ask(&client, timeout))));
     drop(start_thread("tairlock-connect", ask));
-    finished(&outcome).await.ok().flatten().unwrap_or(error)
+    finished(&outcome).await.ok()
 }

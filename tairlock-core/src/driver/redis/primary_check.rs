@@ -2,10 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{endpoint::Source, server::Server};
+use super::{dial::ask_on_thread, endpoint::Source, refusal::is_running, server::Server};
 use crate::{
     BackendError, BackendErrorKind, dialect,
-    driver::backend::{Backend, ConnectionRole},
+    driver::{
+        backend::{Backend, ConnectionRole},
+        io::timeout,
+    },
     proto::Address,
 };
 
@@ -22,18 +25,37 @@ pub(super) fn install(server: &Arc<Server>) {
 }
 
 async fn check(server: Arc<Server>, primary: Address) {
+    let has_failed = has_failed(&server).await;
+    if let Source::Sentinels(watch, _) = &server.endpoint().source {
+        watch.on_checked(&primary, has_failed);
+    }
+}
+
+async fn has_failed(server: &Server) -> bool {
     // A server that is busy or full, or that rejects the login, may still be the primary.
-    let is_gone = |error: BackendError| {
+    let is_gone = |error: &BackendError| {
         error.is_silence()
             || error.is_readonly_replica()
             || error.kind() == BackendErrorKind::ReadOnly
     };
     // The first attempt may only find a connection that broke while it was idle.
-    let has_failed =
-        ask_role(&server).await.is_err_and(is_gone) && ask_role(&server).await.is_err_and(is_gone);
-    if let Source::Sentinels(watch, _) = &server.endpoint().source {
-        watch.on_checked(&primary, has_failed);
+    if !ask_role(server).await.is_err_and(|error| is_gone(&error)) {
+        return false;
     }
+    match ask_role(server).await {
+        // If silence were proof: a full primary refuses both connections, redis-rs drops the
+        // refusals, and the client follows a stray sentinel to a server that has none of the locks.
+        Err(error) if error.is_silence() => !answers_a_new_connection(server).await,
+        role => role.is_err_and(|error| is_gone(&error)),
+    }
+}
+
+async fn answers_a_new_connection(server: &Server) -> bool {
+    let endpoint = server.endpoint();
+    let limit = endpoint.timeouts().connect;
+    let located = timeout(endpoint.io(), limit, endpoint.locate(endpoint.now() + limit)).await;
+    let Some(Ok(located)) = located else { return false };
+    ask_on_thread(endpoint, &located, is_running).await == Some(true)
 }
 
 async fn ask_role(server: &Server) -> Result<(), BackendError> {

@@ -9,6 +9,7 @@ use tairlock_tests::{
     deployment::Sentinels,
     driver::{Config, Driver, TestClient},
     for_each_driver,
+    proxy::Fault,
     real_time::wait_until,
     test_server::Endpoint,
 };
@@ -19,6 +20,7 @@ for_each_driver!(
     stray_sentinel_makes_no_second_holder,
     service_address_moves_a_client_only_from_a_failed_primary,
     primary_at_its_limit_of_clients_has_not_failed,
+    primary_whose_refusal_is_lost_has_not_failed,
 );
 
 /// Two servers, each with a sentinel that names it at epoch 0.
@@ -84,4 +86,28 @@ fn primary_at_its_limit_of_clients_has_not_failed(driver: &dyn Driver) {
     cmd("CONFIG").arg(&["SET", "maxclients", "100"]).exec(&mut cli).expect("CONFIG");
     wait_until("a reply", || client.inspect(b"k").is_ok());
     assert!(client.try_acquire(&lock("k")).expect("a reply").is_none());
+}
+
+/// An async connection of redis-rs drops a refusal that arrives before its first command, so the
+/// connection only seems to break. The next connection is refused too, or finds room.
+fn primary_whose_refusal_is_lost_has_not_failed(driver: &dyn Driver) {
+    for first_reply in ["-ERR max number of clients reached\r\n", "+PONG\r\n"] {
+        let [(right, primary), (stray, _empty)] = right_and_stray();
+        let front = Proxy::start(primary.addr()).expect("a proxy");
+        cmd("SENTINEL").arg(("REMOVE", "main")).exec(&mut right.cli()).expect("REMOVE");
+        let monitor = ("MONITOR", "main", "127.0.0.1", front.addr().port(), 2);
+        cmd("SENTINEL").arg(monitor).exec(&mut right.cli()).expect("MONITOR");
+        let service = [Proxy::start(right.addr()).expect("a proxy")];
+        let client = under(driver, &service, HANG_TIMEOUT).expect("a client");
+        cmd("SET").arg("k").arg("a holder").exec(&mut primary.cli()).expect("SET");
+        front.always("ROLE", Fault::LoseRequest);
+        front.answer("PING", first_reply.as_bytes());
+        front.cut();
+        replace(&service[0], &stray);
+        // The check of the primary may only begin with the last of those answers.
+        assert!(service[0].wait_for("SENTINEL MASTER", 5, HANG_TIMEOUT));
+        front.heal();
+        wait_until("a reply", || client.inspect(b"k").is_ok());
+        assert!(client.try_acquire(&lock("k")).expect("a reply").is_none(), "{first_reply}");
+    }
 }
