@@ -51,8 +51,7 @@ impl Holders {
             Ok(Response::KeyMissing) => Ok(Self::default()),
             Ok(Response::Holder(_)) => Err(other_kind(options, LockKind::Exclusive)),
             Ok(Response::Holders(PermitHolders { kind, waiting, holders })) => {
-                let is_adopted = options.adopts_permits && kind.name() == options.kind().name();
-                if kind != options.kind() && !is_adopted {
+                if !options.kind().accepts(kind, options.adopts_permits) {
                     return Err(other_kind(options, kind));
                 }
                 let holders =

@@ -86,8 +86,7 @@ impl Store {
         // A holder keeps its permits when their number changes.
         let Some(&(held, end)) = self.holders(key, now).and_then(|all| all.leases.get(token))
         else {
-            let is_accepted = kind == wanted || (*adopts_permits && kind.name() == wanted.name());
-            if !is_accepted || kind.capacity() < count {
+            if !wanted.accepts(kind, *adopts_permits) || kind.capacity() < count {
                 return Ok(Response::OtherKind(kind));
             }
             return self.enter(entry, kind, now);

@@ -43,6 +43,11 @@ impl LockKind {
         }
     }
 
+    /// Returns whether a caller that wants this kind accepts the kind that it has `found`.
+    pub(crate) fn accepts(self, found: Self, adopts_permits: bool) -> bool {
+        found == self || (adopts_permits && found.name() == self.name())
+    }
+
     /// Parses the beginning of the lock's state on the server: the name of the kind, and its permits.
     pub(crate) fn parse(state: &str) -> Option<Self> {
         let mut words = state.split(' ');
