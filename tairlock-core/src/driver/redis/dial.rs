@@ -96,7 +96,8 @@ pub(super) async fn explain(
     located: &Located,
     error: BackendError,
 ) -> BackendError {
-    ask_on_thread(endpoint, located, refusal).await.flatten().unwrap_or(error)
+    let Ok((client, _)) = located.direct() else { return error };
+    ask_on_thread(endpoint, client, refusal).await.flatten().unwrap_or(error)
 }
 
 /// Returns the result of `ask`, which opens a blocking connection; `None` if it could not run.
@@ -104,10 +105,9 @@ pub(super) async fn explain(
 /// An async connection of redis-rs drops a reply that comes before its command, as a refusal does.
 pub(super) async fn ask_on_thread<T: Clone + Send + Sync + 'static>(
     endpoint: &Endpoint,
-    located: &Located,
+    client: Client,
     ask: fn(&Client, Duration) -> T,
 ) -> Option<T> {
-    let (client, _) = located.direct().ok()?;
     let (outcome, lead) = Arc::<SharedAttempt<_>>::default().join();
     let timeout = endpoint.timeouts().connect / 2;
     let ask = move || _ = lead.map(|lead| lead.finish(Ok(ask(&client, timeout))));

@@ -52,10 +52,9 @@ async fn has_failed(server: &Server) -> bool {
 
 async fn answers_a_new_connection(server: &Server) -> bool {
     let endpoint = server.endpoint();
-    let limit = endpoint.timeouts().connect;
-    let located = timeout(endpoint.io(), limit, endpoint.locate(endpoint.now() + limit)).await;
-    let Some(Ok(located)) = located else { return false };
-    ask_on_thread(endpoint, &located, is_running).await == Some(true)
+    let client = timeout(endpoint.io(), endpoint.timeouts().connect, endpoint.client()).await;
+    let Some(Ok(client)) = client else { return false };
+    ask_on_thread(endpoint, client, is_running).await == Some(true)
 }
 
 async fn ask_role(server: &Server) -> Result<(), BackendError> {
