@@ -112,6 +112,16 @@ impl Server {
         }
     }
 
+    /// The port for clients that speak TLS.
+    ///
+    /// # Panics
+    ///
+    /// If it was started without [`Builder::tls`].
+    #[must_use]
+    pub fn tls_port(&self) -> u16 {
+        self.ports.tls.expect("started without TLS")
+    }
+
     /// The URL for clients that speak TLS.
     ///
     /// # Panics
@@ -119,7 +129,7 @@ impl Server {
     /// If it was started without [`Builder::tls`].
     #[must_use]
     pub fn tls_url(&self) -> String {
-        let port = self.ports.tls.expect("started without TLS");
+        let port = self.tls_port();
         match &self.config.password {
             Some(password) => format!("rediss://:{password}@127.0.0.1:{port}/"),
             None => format!("rediss://127.0.0.1:{port}/"),

@@ -2,14 +2,22 @@
 
 use std::{
     convert::Infallible,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use redis::{Client, ClientTlsConfig, TlsCertificates};
 use tairlock::{BackendErrorKind, ReleaseOutcome};
 use tairlock_core::client::url_options::UrlOptions;
-use tairlock_tests::{HANG_TIMEOUT, Server, deployment::Cluster, server::Certificates};
+use tairlock_tests::{
+    HANG_TIMEOUT, Proxy, Server,
+    deployment::{Cluster, Sentinels},
+    real_time::wait_until,
+    server::Certificates,
+};
 
 use crate::{cluster_of, key_at, kind};
 
@@ -162,4 +170,43 @@ fn announced_nodes_are_checked_for_the_tls_name() {
         let text = inspect(name).expect_err("another name").to_string();
         assert!(text.contains(remedy), "{text}");
     }
+}
+
+/// The primary's address goes dead, while the `tls_name` still leads to a live server on its port.
+#[test]
+fn live_server_of_the_tls_name_keeps_no_client_on_a_dead_primary() {
+    let certificates = Certificates::create().expect("certificates");
+    let [old, new] =
+        [(); 2].map(|()| Server::redis7().tls(&certificates).start().expect("a server"));
+    let [first, second] =
+        [&old, &new].map(|server| Sentinels::lone(Server::redis7(), server).expect("a sentinel"));
+    let service = Proxy::start(first.addr()).expect("a proxy");
+    redis::cmd("SET").arg("k").arg("a holder").exec(&mut old.cli()).expect("SET");
+
+    let is_dead = Arc::new(AtomicBool::new(false));
+    let map = {
+        let (is_dead, old_port) = (Arc::clone(&is_dead), old.port());
+        let (old_tls, new_tls) = (old.tls_port(), new.tls_port());
+        move |host: &str, port| match (port == old_port, is_dead.load(Ordering::SeqCst)) {
+            (true, true) => ("127.0.0.2".to_owned(), old_tls),
+            (true, false) => (host.to_owned(), old_tls),
+            (false, _) => (host.to_owned(), new_tls),
+        }
+    };
+    tairlock_core::driver::redis::tls::choose_cryptography();
+    let trust = TlsCertificates { client_tls: None, root_cert: Some(certificates.authority()) };
+    let primary = Client::build_with_tls("rediss://main", trust).expect("a client");
+    let sentinel = Client::open(service.url()).expect("a client");
+    let builder = tairlock::Client::builder().sentinel_clients(primary, [sentinel]);
+    let builder = builder.address_map(map).tls_name("localhost");
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let client = runtime.block_on(builder.connect_timeout(HANG_TIMEOUT).build()).expect("a client");
+    let holder = || runtime.block_on(client.inspect("k"));
+    wait_until("a reply of the old primary", || matches!(holder(), Ok(Some(_))));
+
+    is_dead.store(true, Ordering::SeqCst);
+    redis::cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).exec(&mut old.cli()).expect("KILL");
+    service.retarget(second.addr());
+    service.cut();
+    wait_until("a reply of the new primary", || matches!(holder(), Ok(None)));
 }

@@ -390,7 +390,7 @@ pub(super) fn with_login_remedy(error: BackendError, remedy: &str) -> BackendErr
     }
 }
 
-fn has_tls(client: &Client) -> bool {
+pub(super) fn has_tls(client: &Client) -> bool {
     matches!(client.get_connection_info().addr(), ConnectionAddr::TcpTls { .. })
 }
 

@@ -2,7 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{dial::ask_on_thread, endpoint::Source, refusal::is_running, server::Server};
+use super::{
+    dial::ask_on_thread, endpoint::Source, login::has_tls, refusal::is_running, server::Server,
+};
 use crate::{
     BackendError, BackendErrorKind, dialect,
     driver::{
@@ -54,7 +56,14 @@ async fn answers_a_new_connection(server: &Server) -> bool {
     let endpoint = server.endpoint();
     let client = timeout(endpoint.io(), endpoint.timeouts().connect, endpoint.client()).await;
     let Some(Ok(client)) = client else { return false };
-    ask_on_thread(endpoint, client, is_running).await == Some(true)
+    // A blocking connection goes to the `tls_name`, which may lead to a live node while the primary
+    // is dead. And native-tls waits for ever for the handshake of a frozen server. A full server
+    // sends no refusal over TLS anyway.
+    if has_tls(&client) {
+        return false;
+    }
+    // A question that got no thread proves nothing. The sentinel's next answer repeats the check.
+    ask_on_thread(endpoint, client, is_running).await.unwrap_or(true)
 }
 
 async fn ask_role(server: &Server) -> Result<(), BackendError> {
