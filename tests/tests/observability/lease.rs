@@ -1,7 +1,7 @@
 //! Renewals, uncertain leases and losses, which the lease worker records on its own thread, by every driver.
 
 use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     sync::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
@@ -259,7 +259,9 @@ impl<S: Subscriber> Layer<S> for Intrusive {
         if *event.metadata().level() == Level::WARN {
             let guard = self.0.lock().expect("no panic while it is locked").take();
             drop(guard);
-            panic!("on purpose");
+            // `panic!` would print a backtrace on the lease thread. On a busy machine, that takes
+            // longer than the TTL of a lease that waits for its renewal there.
+            resume_unwind(Box::new("on purpose"));
         }
     }
 }
