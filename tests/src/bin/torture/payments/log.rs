@@ -135,6 +135,24 @@ impl Log {
 
     pub(super) fn read(path: &Path) -> Vec<Entry> {
         let text = fs::read_to_string(path).expect("the log");
-        text.lines().map(|line| serde_json::from_str(line).expect("an entry")).collect()
+        // Another process may be appending the last line, and a reader can see part of one write.
+        let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+        lines.map(|line| serde_json::from_str(line).expect("an entry")).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entry_is_read_once_its_line_is_complete() {
+        let folder = crate::round::history_folder().expect("a folder");
+        let log = Log::open(&folder.path().join("log"));
+        log.append(&Entry::Debited { payment: 1 });
+        (&log.file).write_all(br#"{"Fault":"cra"#).expect("a part");
+        assert!(matches!(Log::read(&log.path)[..], [Entry::Debited { payment: 1 }]));
+        (&log.file).write_all(b"sh\"}\n").expect("the rest");
+        assert!(matches!(&Log::read(&log.path)[..], [_, Entry::Fault(fault)] if fault == "crash"));
     }
 }
