@@ -30,6 +30,9 @@ use crate::{
 /// The shortest TTL in milliseconds. A reply has a third of it, which must be enough on a busy machine.
 const SHORTEST_TTL: u64 = 2_400;
 
+/// The shortest TTL on a quorum, where a member has only a ninth of it for its vote.
+const QUORUM_TTL: u64 = 4_800;
+
 /// The shortest TTL at a distance, in milliseconds: what the guide asks for at a round trip of 150 ms.
 const DISTANT_TTL: u64 = 3_600;
 
@@ -84,6 +87,9 @@ impl Context<'_> {
     /// A TTL of at least so many milliseconds, for a case that waits for a renewal or an expiry.
     #[must_use]
     pub fn ttl(&self, ms: u64) -> u64 {
+        if self.test_server.is_quorum() {
+            return ms.max(QUORUM_TTL);
+        }
         let is_near = self.test_server.round_trip() < ROUND_TRIPS[0] / 2;
         ms.max(if is_near { SHORTEST_TTL } else { DISTANT_TTL })
     }
