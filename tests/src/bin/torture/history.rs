@@ -251,3 +251,9 @@ impl Journal {
         (&self.file).write_all(&line).expect("the history is written");
     }
 }
+
+/// Returns the lines of `text` without an incomplete last one, whose writer was killed or is still
+/// appending it.
+pub(crate) fn complete_lines(text: &str) -> impl Iterator<Item = &str> {
+    text.split_inclusive('\n').filter(|line| line.ends_with('\n'))
+}

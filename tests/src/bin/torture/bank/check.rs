@@ -115,8 +115,7 @@ pub(super) fn check(folder: &Path, last: &[Account]) -> io::Result<Verdict> {
 /// Returns the calls in the file of a process. Only the last run of a body may have been committed.
 fn calls_of(text: &str) -> Vec<Call> {
     let (mut calls, mut began, mut proposed) = (Vec::new(), 0, None);
-    // The last line of a process that was killed may be incomplete.
-    for line in text.split_inclusive('\n').filter(|line| line.ends_with('\n')) {
+    for line in crate::history::complete_lines(text) {
         let (at, entry): (i64, Entry) = serde_json::from_str(line).expect("an entry");
         let last = proposed.take();
         match entry {

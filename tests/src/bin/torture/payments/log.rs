@@ -135,8 +135,7 @@ impl Log {
 
     pub(super) fn read(path: &Path) -> Vec<Entry> {
         let text = fs::read_to_string(path).expect("the log");
-        // Another process may be appending the last line, and a reader can see part of one write.
-        let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+        let lines = crate::history::complete_lines(&text);
         lines.map(|line| serde_json::from_str(line).expect("an entry")).collect()
     }
 }
