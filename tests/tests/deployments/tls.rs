@@ -185,8 +185,10 @@ fn live_server_of_the_tls_name_keeps_no_client_on_a_dead_primary() {
 
     let is_dead = Arc::new(AtomicBool::new(false));
     let map = {
-        let (is_dead, old_port) = (Arc::clone(&is_dead), old.port());
-        let (old_tls, new_tls) = (old.tls_port(), new.tls_port());
+        let is_dead = Arc::clone(&is_dead);
+        let old_port = old.port();
+        let old_tls = old.tls_port();
+        let new_tls = new.tls_port();
         move |host: &str, port| match (port == old_port, is_dead.load(Ordering::SeqCst)) {
             (true, true) => ("127.0.0.2".to_owned(), old_tls),
             (true, false) => (host.to_owned(), old_tls),
