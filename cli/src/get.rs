@@ -11,7 +11,7 @@ use tairlock::{Client, Codec, Error};
 
 use crate::{
     arguments::{GetArguments, TargetArguments},
-    deployment::connect,
+    deployment::connect_unconfirmed,
     exit_code,
     keys::{explain_missing, look_up},
     output::{Content, is_wrong_type, key_field, print, print_json, print_raw, report, shown},
@@ -38,7 +38,7 @@ pub(crate) async fn get(
     target: &TargetArguments,
     json: bool,
 ) -> anyhow::Result<ExitCode> {
-    let client = connect(target).await?;
+    let client = connect_unconfirmed(target).await?;
     let (key, found) = look_up(&arguments.key, async |key| read(&client, key).await).await;
     let name = shown(&key);
     if found.as_ref().is_err_and(is_wrong_type) {

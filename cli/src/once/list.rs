@@ -13,7 +13,7 @@ use tairlock_tower::Idempotency;
 use super::request::MARK;
 use crate::{
     arguments::{LsArguments, TargetArguments},
-    deployment::{Deployment, connect},
+    deployment::{Deployment, connect_unconfirmed},
     keys::explain_prefix,
     output::{
         OnceState, OnceSummary, Progress, key_field, names, print, print_json, report, shown,
@@ -148,7 +148,8 @@ pub(crate) async fn list_records(
     if matches!(Deployment::new(target)?, Deployment::Quorum(_)) {
         bail!("a quorum stores no records of work that runs once; leave out --once and --unknown");
     }
-    let (client, pattern) = (connect(target).await?, arguments.pattern.as_encoded_bytes());
+    let (client, pattern) =
+        (connect_unconfirmed(target).await?, arguments.pattern.as_encoded_bytes());
     let scanner = Scanner::new(&client, target).await?;
     let wanted = if arguments.unknown { Wanted::UnfinishedRuns } else { Wanted::Runs };
     let runs = scanner.runs(wanted, pattern, usize::MAX).await?;

@@ -97,7 +97,7 @@ pub(crate) async fn run(
     let began = Instant::now();
     let record = tokio::select! {
         signal = signals.interruption() => Record::interrupted(arguments, signal, began.elapsed()),
-        client = connect(target, arguments.wait) => {
+        client = connect(target, arguments) => {
             let client = client?;
             let mut held = None;
             let record = run_locked(arguments, &client, began, &mut signals, &mut held).await;

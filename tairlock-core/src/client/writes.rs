@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::{
     Confirm, Expiry, Key,
     scope::reentrancy::confirm_of_runs,
-    telemetry::misuse::{log_created_with_keep, log_nothing_to_confirm_by, log_unconfirmed_write},
+    telemetry::misuse::log_created_with_keep,
     value::{ValueRequest, WriteConfirm},
 };
 
@@ -13,25 +13,21 @@ use crate::{
 #[derive(Debug, Default)]
 pub(crate) struct WritePolicy {
     confirm: Option<Confirm>,
-    /// `None` if the program has not chosen.
-    confirm_writes: Option<bool>,
-    has_warned_of_confirm: AtomicBool,
+    spares_writes: bool,
     has_warned_of_keep: AtomicBool,
 }
 
 impl WritePolicy {
-    pub(super) fn new(confirm: Option<Confirm>, confirm_writes: Option<bool>) -> Self {
-        if confirm.is_none() && confirm_writes == Some(true) {
-            log_nothing_to_confirm_by();
-        }
-        Self { confirm, confirm_writes, ..Self::default() }
+    pub(super) fn new(confirm: Option<Confirm>, spares_writes: bool) -> Self {
+        Self { confirm, spares_writes, ..Self::default() }
     }
 
     /// Decides the confirmation of one write of `client`, which has these keys, each with its own
-    /// option. It must be called in the caller's task.
+    /// option. It must be called in the caller's task. `is_alone` tells whether the server of a key
+    /// is known to have no replica.
     ///
-    /// A key has its own confirmation, or else that of the enclosing runs, or else that of a client
-    /// with `confirm_writes`. The strictest one applies to the write.
+    /// A key has its own confirmation, or else that of the enclosing runs, or else that of the
+    /// client. The strictest one applies to the write.
     ///
     /// Without the second rule, a run credits a wallet, a failover loses the credit, and the run is
     /// recorded as done on the new primary.
@@ -39,31 +35,20 @@ impl WritePolicy {
         &self,
         client: usize,
         keys: impl IntoIterator<Item = (&'a Key, Option<Confirm>)>,
+        is_alone: impl Fn(&Key) -> bool,
     ) -> Option<WriteConfirm> {
-        let inherited = confirm_of_runs(client).map(|confirm| WriteConfirm {
-            confirm,
-            is_inherited: true,
-            spares_unchanged: self.confirm_writes != Some(true),
-        });
-        let of_client = self.confirm.filter(|_| self.confirm_writes == Some(true));
-        let default = inherited.or(of_client.map(WriteConfirm::from));
-        let mut undecided = None;
+        let of_runs = confirm_of_runs(client);
+        let of_client = self.confirm.filter(|_| !self.spares_writes);
         let each = keys.into_iter().filter_map(|(key, own)| match own {
             Some(own) => own.enabled().map(WriteConfirm::from),
-            None => {
-                undecided.get_or_insert(key);
-                default
-            }
+            None => of_runs.or(of_client).map(|confirm| WriteConfirm {
+                confirm,
+                is_inherited: of_runs.is_some() || confirm.is_automatic(),
+                spares_unchanged: self.spares_writes,
+                is_alone: confirm.is_automatic() && is_alone(key),
+            }),
         });
-        let strictest = each.reduce(WriteConfirm::union);
-        if let (Some(key), None) = (undecided, strictest)
-            && self.confirm.is_some()
-            && self.confirm_writes.is_none()
-            && is_first(&self.has_warned_of_confirm)
-        {
-            log_unconfirmed_write(key);
-        }
-        strictest
+        each.reduce(WriteConfirm::union)
     }
 
     /// Takes a write that has created the value of `request`.

@@ -12,6 +12,7 @@ pub(super) fn is_loading(offset: &[u8]) -> bool {
 pub(super) struct ListedReplica {
     pub(super) address: String,
     pub(super) is_online: bool,
+    pub(super) offset: u64,
     /// See [`is_loading`].
     pub(super) is_loading: bool,
     /// The seconds since its last sign of life.
@@ -42,6 +43,7 @@ pub(super) fn listed_replicas(info: &str) -> impl Iterator<Item = ListedReplica>
         Some(ListedReplica {
             address: format!("{}:{}", part("ip=").unwrap_or("?"), part("port=").unwrap_or("?")),
             is_online: part("state=") == Some("online"),
+            offset: part("offset=").and_then(|it| it.parse().ok()).unwrap_or_default(),
             is_loading: part("offset=").is_some_and(|it| is_loading(it.as_bytes())),
             lag: part("lag=").and_then(|lag| lag.parse().ok()),
             is_rdb_channel: part("type=") == Some("rdb-channel"),

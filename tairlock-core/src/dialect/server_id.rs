@@ -1,6 +1,6 @@
 //! The identity of a server, by which a quorum detects one that was given twice, and a client one that was replaced.
 
-use super::{Batch, Command, Reply, replication::listed_replicas, sentinel::parse_connected};
+use super::{Batch, Command, Reply};
 use crate::{BackendError, BackendErrorKind};
 
 /// Parses the `run_id`, which does not change until the server restarts; `None` if the reply has none.
@@ -28,21 +28,6 @@ fn hides_replication(info: &str) -> bool {
     let tells = |name| field_of(info, name).is_some();
     field_of(info, "role") == Some("master")
         && !["connected_slaves", "slave0", "master_replid"].into_iter().any(tells)
-}
-
-/// Returns how many replicas can acknowledge a write, by a primary's reply to `ROLE` or to `INFO`;
-/// `None` if the reply hides them.
-#[must_use]
-pub fn count_replicas(reply: &Reply) -> Option<u32> {
-    let count = match reply {
-        Reply::Bytes(info) => {
-            let info = String::from_utf8_lossy(info);
-            let in_sync = listed_replicas(&info).filter(|it| it.is_online && !it.is_loading);
-            (!hides_replication(&info)).then(|| in_sync.count())?
-        }
-        role => parse_connected(role)?.len(),
-    };
-    count.try_into().ok()
 }
 
 /// The number of replies from which a connection tells a server from a proxy that asks any of its shards. With two shards and a
@@ -117,6 +102,12 @@ impl ServerId {
     #[must_use]
     pub const fn has_term(&self) -> bool {
         self.term.is_some()
+    }
+
+    /// Returns whether it is a node of a cluster.
+    #[must_use]
+    pub const fn is_node(&self) -> bool {
+        self.is_node
     }
 
     /// Returns whether it is a primary that tells its replication ID.

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use crate::Confirm;
-
 /// The properties of one server, as far as they are known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
@@ -48,14 +46,6 @@ pub struct Facts {
     pub queue_refused: Option<String>,
     /// The operations that use a script because the server has no suitable command for them.
     pub by_script: Vec<&'static str>,
-}
-
-impl Facts {
-    /// Sets the confirmation that the client requires.
-    #[must_use]
-    pub(crate) fn with_confirm(self, confirm: Option<Confirm>) -> Self {
-        Self { confirmation: confirm.map(|confirm| confirm.replica_count().into()), ..self }
-    }
 }
 
 /// The role of a server in replication.

@@ -11,9 +11,10 @@ use super::{
 use crate::{
     BackendError, BackendErrorKind, ConfigError, Error, Key, Operation, Ttl,
     client::state::ClientState,
+    error::shortfall::Shortfall,
     key::slot::{slot, tag_of_slot},
     op::{Op, Response},
-    proto::SingleRequest,
+    proto::{Replication, SingleRequest},
     telemetry::periodic::HealthCount,
     time::Timestamp,
 };
@@ -83,9 +84,16 @@ async fn probe(client: &ClientCore, key: Key, deadline: Timestamp) -> Result<(),
         }
     };
     let acquire = Op::Acquire { key: key.clone(), token: token.clone(), ttl: Ttl::DEFAULT };
-    let acquire = acquire.confirmed(state.confirm, state.timeouts.response);
+    // A pause ends by itself, and would make every instance unready at once.
+    let may_pause = client.backend.replication(Some(&key)) == Replication::Replicated;
+    let confirm = state.confirm.filter(|it| !(it.is_automatic() && may_pause));
+    let acquire = acquire.confirmed(confirm, state.timeouts.response);
     match send(client, acquire, deadline).await {
-        Ok(Response::Granted | Response::AlreadyHeld) => {}
+        Ok(
+            Response::Granted
+            | Response::AlreadyHeld
+            | Response::NotReplicated { cause: Shortfall::Pause(_), .. },
+        ) => {}
         Ok(Response::NotReplicated { acked, required, cause, .. }) => {
             return Err(cause.error(&key, acked, required));
         }

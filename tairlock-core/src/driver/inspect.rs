@@ -62,7 +62,7 @@ pub async fn resize(
     let state = &client.state;
     // A semaphore's own `confirm` is about its grants, so it counts here only if it opts out.
     let own = (state.confirm.is_some() && options.confirm.is_none()).then(Confirm::none);
-    let confirm = state.writes.confirmation(client.id(), [(&options.key, own)]);
+    let confirm = client.confirmation([(&options.key, own)]);
     let op = Op::Resize { key: options.key.clone(), permits };
     let op = op.confirmed(confirm.map(|it| it.confirm), state.timeouts.response);
     let (caller, now) = (Arc::default(), state.clock.now());

@@ -18,6 +18,8 @@ pub async fn resume(client: &Arc<ClientCore>, lease: DetachedLease) -> Result<Gu
         Error::Backend { key, operation: Operation::Resume, error }
     })?;
     let confirm = lease.confirm.map(|it| it.with_grace_of(client.state.confirm));
+    let by_default = client.state.confirm.filter(|it| it.is_automatic());
+    let confirm = confirm.or(by_default);
     let lease = DetachedLease { confirm, ..lease };
     let token = client.state.next_token(None);
     let resumption = Resumption::new(

@@ -13,11 +13,11 @@ use super::{
     memory::MemoryBackend,
 };
 use crate::{
-    BackendError, BackendErrorKind, CommandSet, Confirm,
+    BackendError, BackendErrorKind, CommandSet, Confirm, Key,
     doctor::Examination,
     memory::SharedStore,
     op::{ConfirmedOp, Op, PubSubChannel, Response},
-    proto::{ConfirmSequence, OnInvalidation, callers::QueueSupport},
+    proto::{ConfirmSequence, OnInvalidation, Replication, callers::QueueSupport},
     testing::{Delivery, TestServer},
     time::virtual_clock::VirtualClock,
 };
@@ -75,6 +75,10 @@ impl Backend for TestBackend {
         self.store.embedded()
     }
 
+    fn replication(&self, _key: Option<&Key>) -> Replication {
+        if self.server.is_replicated() { Replication::Replicated } else { Replication::Alone }
+    }
+
     fn queue_support(&self) -> QueueSupport {
         self.store.queue_support()
     }
@@ -110,7 +114,8 @@ struct TestConnection {
 impl TestConnection {
     /// Sends the steps of `confirmed`, as a connection to a real server does.
     async fn confirm(&self, confirmed: &ConfirmedOp) -> Result<Response, BackendError> {
-        let (clock, mut sequence) = (self.server.virtual_clock(), ConfirmSequence::new(confirmed));
+        let clock = self.server.virtual_clock();
+        let mut sequence = ConfirmSequence::new(confirmed).after_miss(self.server.has_missed());
         let failovers = self.server.failovers();
         loop {
             let reply = match sequence.next_op() {
@@ -120,12 +125,12 @@ impl TestConnection {
                     Err(BackendError::ambiguous(BackendErrorKind::Unreachable, text))
                 }
                 (Op::WaitReplicas { confirm, .. }, _) => {
-                    let acked = self.server.acknowledge(confirm);
-                    if acked < confirm.required() {
+                    let acks = self.server.acknowledge(confirm);
+                    if acks != Response::Replicated {
                         VirtualClock::sleep_until(clock, clock.now() + confirm.effective_timeout())
                             .await;
                     }
-                    Ok(Response::AckedReplicas(acked))
+                    Ok(acks)
                 }
                 (op, timeout) => self.execute(&op, Call::default(), timeout).await,
             };
@@ -149,6 +154,8 @@ impl Connection for TestConnection {
             {
                 return self.confirm(confirmed).await;
             }
+            let timeout = op.connect_timeout(timeout);
+            let op = op.as_sent(true);
             if let Some(error) = self.server.cross_slot_error(op) {
                 return Err(error);
             }

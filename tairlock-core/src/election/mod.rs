@@ -28,7 +28,13 @@ pub(crate) const MAX_PAYLOAD: usize = Label::MAX_LEN - PAYLOAD.len();
 /// Returns the options of a campaign for the lock `key`: with a fence, and without an end of the wait.
 #[must_use]
 pub fn campaign(key: Key) -> LockOptions {
-    LockOptions { wait: Duration::MAX, fence: true, ..LockOptions::new(key) }
+    // The TTL does not grow, so that a leader that crashes is replaced soon.
+    LockOptions {
+        wait: Duration::MAX,
+        fence: true,
+        has_default_ttl: false,
+        ..LockOptions::new(key)
+    }
 }
 
 /// Returns the label of the tokens of a candidate with this payload.

@@ -48,7 +48,6 @@ impl LockSet {
                 Some(last) => {
                     last.permits = sum(&lock.key, last.permits, lock.permits)?;
                     last.fence |= lock.fence;
-                    last.is_confirm_chosen |= lock.is_confirm_chosen;
                     last.confirm =
                         last.confirm.into_iter().chain(lock.confirm).reduce(Confirm::union);
                 }

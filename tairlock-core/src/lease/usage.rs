@@ -96,7 +96,7 @@ impl Lease {
             _ => {}
         }
         match self.holder_state().loss_after(None) {
-            Some(reason) => Err(Error::Lost { key, reason }),
+            Some(reason) => Err(self.loss_error(reason)),
             None if self.reserve_token(TokenUse::GuardsWrites) => {
                 Ok(Guard { key, token: self.token().clone() })
             }

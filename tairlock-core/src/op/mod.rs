@@ -169,6 +169,15 @@ impl Op {
         self
     }
 
+    /// Sets [`ConfirmedOp::is_record`], if the operation is confirmed.
+    #[must_use]
+    pub(crate) fn of_record(mut self, is_record: bool) -> Self {
+        if let Self::Confirmed(confirmed) = &mut self {
+            confirmed.is_record = is_record;
+        }
+        self
+    }
+
     /// Sets [`ConfirmedOp::patience`], if the operation is confirmed.
     #[must_use]
     pub(crate) fn patient(mut self, patience: impl FnOnce(Confirm) -> Option<Patience>) -> Self {
@@ -176,6 +185,20 @@ impl Op {
             confirmed.patience = patience(confirmed.confirm);
         }
         self
+    }
+
+    /// Returns whether this is confirmed by default, and not by a stated rule.
+    #[must_use]
+    pub const fn is_confirmed_by_default(&self) -> bool {
+        matches!(self, Self::Confirmed(it) if it.confirm.is_automatic())
+    }
+
+    /// Returns the operation as a server executes it that `is_alone`.
+    pub(crate) const fn as_sent(&self, is_alone: bool) -> &Self {
+        match self {
+            Self::Confirmed(it) if is_alone && it.confirm.is_automatic() => &it.op,
+            _ => self,
+        }
     }
 
     /// Returns the time by which its [`Patience`] may prolong the operation.
@@ -249,6 +272,17 @@ impl Op {
         }
     }
 
+    /// Returns a key that routes the operation. A confirmed one has all of its keys on one node.
+    #[must_use]
+    pub fn routing_key(&self) -> Option<&Key> {
+        match self {
+            Self::RenewBatch(renewals) => renewals.first().map(|renewal| &renewal.key),
+            Self::AcquireBatch(ops) => ops.first()?.key(),
+            Self::Confirmed(confirmed) => confirmed.op.routing_key(),
+            other => other.key(),
+        }
+    }
+
     /// Returns the operation's key; `None` for a batch, which has several.
     #[must_use]
     pub const fn key(&self) -> Option<&Key> {
@@ -309,13 +343,23 @@ pub struct ConfirmedOp {
     /// Whether a refusal must not come behind a `WAIT`: the caller has no time to spare for "busy",
     /// or the value that comes with a conflict would be stale.
     pub is_urgent: bool,
+    /// Whether it writes the record of a run, which is stored even while replicas are missing.
+    /// Otherwise work that has ended in a pause would have an unknown outcome.
+    pub is_record: bool,
     /// The further time that the replicas have for a write of values.
     pub patience: Option<Patience>,
 }
 
 impl ConfirmedOp {
     pub(crate) const fn new(op: Op, confirm: Confirm, each: Duration) -> Self {
-        Self { op, confirm, each, is_urgent: false, patience: None }
+        Self { op, confirm, each, is_urgent: false, is_record: false, patience: None }
+    }
+
+    /// Returns `op` with the same confirmation.
+    pub(crate) fn with_op(&self, op: Op) -> Op {
+        let Self { confirm, each, is_urgent, is_record, .. } = *self;
+        let patience = self.patience.clone();
+        Op::Confirmed(Box::new(Self { op, confirm, each, is_urgent, is_record, patience }))
     }
 
     pub(crate) fn patience_left(&self, now: Timestamp) -> Duration {

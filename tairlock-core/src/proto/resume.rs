@@ -42,7 +42,7 @@ impl Resumption {
     pub fn op(&self, limit: Duration) -> Op {
         let DetachedLease { key, token: detached, ttl, confirm, .. } = self.lease.clone();
         let op = Op::Resume { key, detached, token: self.token.clone(), ttl: self.key_ttl() };
-        op.confirmed(confirm, response_timeout(limit, ttl))
+        op.confirmed(confirm.map(|it| it.resolve(ttl)), response_timeout(limit, ttl))
     }
 
     /// Returns the TTL that the key gets, which does not outlast `max_hold`.
@@ -95,7 +95,9 @@ impl Resumption {
                     partial,
                     tenure: None,
                 };
-                Ok(Grant { key, ttl, renew, hold, confirm, facts })
+                // The text does not say whether the TTL was stated.
+                let has_default_ttl = ttl == Ttl::DEFAULT;
+                Ok(Grant { key, ttl, renew, hold, confirm, has_default_ttl, facts })
             }
             Ok(Response::Renewed) => lost(LossReason::Expired),
             Ok(Response::KeyMissing) => lost(LossReason::KeyMissing),

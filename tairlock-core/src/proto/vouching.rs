@@ -1,4 +1,4 @@
-//! The rule of [`Confirm::connected_of`](crate::Confirm::connected_of): when fewer than all replicas confirm a write.
+//! [`Vouching`]: when the sentinels let fewer than all replicas confirm a write.
 
 use std::time::Duration;
 
@@ -30,6 +30,8 @@ pub enum SentinelAnswer {
     /// It is running, but rejects the connection, the login or a command, or its replies cannot
     /// be read.
     Unusable,
+    /// It names this primary, and tells no more, as for a user with the fewest permissions.
+    Terse(Address),
     /// Its testimony, with the time of the question.
     Heard(Timestamp, Testimony),
 }
@@ -42,10 +44,20 @@ impl SentinelAnswer {
     #[must_use]
     pub fn veto(&self, primary: &Address, asked: usize) -> Option<Veto> {
         match self {
-            Self::Unusable => Some(Veto::Unusable),
+            Self::Unusable | Self::Terse(_) => Some(Veto::Unusable),
             Self::Heard(_, it) if it.living_sentinels > asked => Some(Veto::Unasked(it.sentinels)),
             Self::Heard(_, it) if it.doubted.as_ref() == Some(primary) => Some(Veto::Doubt),
             Self::Heard(..) | Self::Silent => None,
+        }
+    }
+
+    fn trusts(&self, primary: &Address) -> bool {
+        match self {
+            Self::Heard(_, it) => {
+                it.view.address == *primary && it.doubted.as_ref() != Some(primary)
+            }
+            Self::Terse(named) => named == primary,
+            Self::Silent | Self::Unusable => false,
         }
     }
 }
@@ -91,10 +103,20 @@ pub struct PartlyConfirmed {
     pub replicas: Vec<Address>,
     /// A time at which the other replicas were missing already.
     pub at: Timestamp,
+    /// Whether they have been missing for a whole grace period.
+    pub is_overdue: bool,
+}
+
+impl PartlyConfirmed {
+    /// Returns a write to `primary` at the end of a grace period.
+    #[must_use]
+    pub const fn overdue(primary: Address, at: Timestamp) -> Self {
+        Self { primary, replicas: Vec::new(), at, is_overdue: true }
+    }
 }
 
 /// What the answers of the sentinels say about a write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The write counts.
     Vouched,
@@ -158,6 +180,18 @@ impl Vouching {
     ) -> Verdict {
         let fresh = self.answers.iter().filter(|(served, _)| *served >= request);
         let asked = self.answers.len();
+        // No single sentinel may prolong a pause for ever. A majority is enough here, because a
+        // replica that was promoted a period ago is known to all that are not cut off.
+        if write.is_overdue {
+            let trusting = fresh.clone().filter(|(_, it)| it.trusts(&write.primary)).count();
+            let silent = fresh.clone().filter(|(_, it)| matches!(it, SentinelAnswer::Silent));
+            return match fresh.clone().count() {
+                _ if trusting * 2 > asked => Verdict::Vouched,
+                answered if answered < asked => Verdict::Pending,
+                _ if silent.count() * 2 >= asked => Verdict::Refused(Shortfall::SilentSentinels),
+                _ => Verdict::Refused(Shortfall::DoubtedPrimary),
+            };
+        }
         if let Some(veto) = fresh.clone().find_map(|(_, it)| it.veto(&write.primary, asked)) {
             return Verdict::Refused(veto.into());
         }
@@ -194,6 +228,11 @@ impl Vouching {
         if !leaders.all(|(_, it)| names_primary(it)) {
             return Verdict::Refused(Shortfall::DoubtedPrimary);
         }
+        // Otherwise: the only replica loses its link, the primary confirms on its own and crashes,
+        // and the sentinels promote that replica.
+        if write.replicas.is_empty() && heard.clone().any(|(_, it)| !it.candidates.is_empty()) {
+            return Verdict::Refused(Shortfall::UnlinkedReplica);
+        }
         // A sentinel that lags reports on a former primary.
         let sure = heard.filter(|(at, it)| names_primary(it) && it.rules_out_partition(write, *at));
         if is_majority(sure.count()) { Verdict::Vouched } else { Verdict::TooEarly }
@@ -214,7 +253,12 @@ mod tests {
 
     /// A write to server 1, which replica 8 has.
     fn write() -> PartlyConfirmed {
-        PartlyConfirmed { primary: server(1), replicas: vec![server(8)], at: Timestamp::default() }
+        PartlyConfirmed {
+            primary: server(1),
+            replicas: vec![server(8)],
+            at: Timestamp::default(),
+            is_overdue: false,
+        }
     }
 
     fn names(port: u16, epoch: u64, doubted: Option<u16>) -> SentinelAnswer {

@@ -1,25 +1,43 @@
-//! [`ConfirmTelemetry`]: the events and metrics of confirmations that protect less than they should.
+//! [`ConfirmTelemetry`]: the events and metrics of confirmations that pause, or protect less than they should.
 
 use std::{
-    sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
-    time::Duration,
+    mem::{Discriminant, discriminant},
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
-use super::{contained::emit, metrics};
-use crate::{error::shortfall::Shortfall, op::Renewal};
-
-/// The bit of a write that has counted with fewer than all replicas. Each [`Shortfall`] has one too.
-const DEGRADED: u32 = 1 << 31;
-/// The bit of a write that has counted without any replica.
-const SINGLE_COPY: u32 = 1 << 30;
+use super::{
+    contained::emit,
+    metrics::{self, GaugeGuard},
+};
+use crate::{error::shortfall::Shortfall, sync::lock_ignoring_poison};
 
 /// Logs each trouble of one server's replicas once, until all of them acknowledge again.
 #[derive(Debug, Default)]
 pub struct ConfirmTelemetry {
-    logged: AtomicU32,
-    /// The highest number of replicas that was logged as too many.
-    most_listed: AtomicU32,
-    has_warned_of_ttl: AtomicBool,
+    /// Whether there are `troubles`. It spares the usual confirmation their mutex.
+    is_troubled: AtomicBool,
+    troubles: Mutex<Troubles>,
+    /// Has one element for each replica that a write needs.
+    needed: Mutex<Vec<GaugeGuard>>,
+    has_warned_of_server: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct Troubles {
+    logged: Vec<Trouble>,
+    pause: Option<GaugeGuard>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Trouble {
+    /// A write has counted with fewer than all replicas.
+    Degraded,
+    /// A write has counted without any replica.
+    SingleCopy,
+    Refused(Discriminant<Shortfall>),
 }
 
 impl ConfirmTelemetry {
@@ -28,10 +46,14 @@ impl ConfirmTelemetry {
         // Also zero, because the first sample of a metric is no increase to Prometheus.
         metrics::degraded((acked < all).into());
         if acked >= all {
-            if self.logged.swap(0, Relaxed) != 0 {
+            if self.end_troubles() {
                 emit!(info, server = server(), "all replicas confirm writes again");
             }
-        } else if self.is_new(if acked == 0 { SINGLE_COPY } else { DEGRADED }) {
+            return;
+        }
+        let pause = lock_ignoring_poison(&self.troubles).pause.take();
+        drop(pause);
+        if self.is_new(if acked == 0 { Trouble::SingleCopy } else { Trouble::Degraded }) {
             emit!(
                 warn,
                 server = server(),
@@ -43,39 +65,65 @@ impl ConfirmTelemetry {
     }
 
     /// Records a write that does not count.
-    pub fn refused(&self, server: impl Fn() -> String, reason: Shortfall) {
-        if self.is_new(1 << reason as u32) {
+    pub fn refused(&self, server: impl Fn() -> String, reason: &Shortfall) {
+        if let Shortfall::Pause(_) = reason {
+            lock_ignoring_poison(&self.troubles).pause.get_or_insert_with(metrics::replica_pause);
+        }
+        if self.is_new(Trouble::Refused(discriminant(reason))) {
             let (cause, remedy) = reason.explained();
-            emit!(warn, server = server(), cause, remedy, "a write was not confirmed");
+            emit!(
+                warn,
+                server = server(),
+                cause = &*cause,
+                remedy = &*remedy,
+                "a write was not confirmed"
+            );
         }
     }
 
-    /// Records that the primary has listed its `replicas`, of which the setting counts `all`.
-    pub fn listed(&self, server: impl Fn() -> String, replicas: u32, all: u32) {
-        if replicas > all {
-            metrics::undercounted(1);
-            if self.most_listed.fetch_max(replicas, Relaxed) < replicas {
-                emit!(
-                    warn,
-                    server = server(),
-                    replicas,
-                    all,
-                    "the primary has more replicas than `confirm` counts, so a failover can repeat work; if all of them stay, deploy the setting that `tairlock doctor` prints; keep the number while a replica is being replaced, because a number that is too high can stop all locks"
-                );
-            }
+    /// Records the number of replicas that the default waits for.
+    pub fn needs(&self, replicas: u32) {
+        lock_ignoring_poison(&self.needed).resize_with(replicas as usize, metrics::needed_replica);
+    }
+
+    /// Records the end of a grace period, after which writes need this number of `replicas`.
+    pub fn fallen(&self, server: &str, replicas: u32) {
+        self.end_troubles();
+        emit!(
+            info,
+            server,
+            replicas,
+            "the grace period has ended, so writes no longer wait for the missing replica"
+        );
+    }
+
+    /// Records that the default goes on although it cannot wait for replicas, for this `cause`.
+    pub fn unprotected(&self, server: &str, cause: &str) {
+        if !self.has_warned_of_server.swap(true, Relaxed) {
+            emit!(
+                warn,
+                server,
+                cause,
+                "the client cannot wait for replicas, so a failover can lose locks and updates; connect by a URL directly to a server that has WAIT, or accept that with `Confirm::none()` (TAIRLOCK_CONFIRM=none)"
+            );
         }
     }
 
-    /// Records a `renewal` on a server where a lost replica stops all renewals for `grace`.
-    pub fn renewing(&self, renewal: &Renewal, grace: Duration) {
-        let ttl = renewal.ttl.as_duration();
-        // A third of the TTL has passed when a renewal first misses the replica.
-        if ttl - ttl / 3 <= grace && !self.has_warned_of_ttl.swap(true, Relaxed) {
-            emit!(warn, key = %renewal.key, ?ttl, ?grace, "this lease cannot outlast the grace period, so the loss of a replica ends it; set its `ttl` to twice the period plus 10 s");
+    /// Returns whether there were any.
+    fn end_troubles(&self) -> bool {
+        let was_troubled = self.is_troubled.load(Relaxed) && self.is_troubled.swap(false, Relaxed);
+        if was_troubled {
+            let troubles = std::mem::take(&mut *lock_ignoring_poison(&self.troubles));
+            drop(troubles);
         }
+        was_troubled
     }
 
-    fn is_new(&self, bit: u32) -> bool {
-        self.logged.fetch_or(bit, Relaxed) & bit == 0
+    fn is_new(&self, trouble: Trouble) -> bool {
+        let mut troubles = lock_ignoring_poison(&self.troubles);
+        self.is_troubled.store(true, Relaxed);
+        let is_new = !troubles.logged.contains(&trouble);
+        troubles.logged.extend(is_new.then_some(trouble));
+        is_new
     }
 }

@@ -3,9 +3,13 @@
 use super::TestServer;
 use crate::{
     BackendError, Confirm,
+    error::shortfall::Shortfall,
     memory::Store,
-    op::Op,
-    proto::{Census, Witness},
+    op::{Op, Response},
+    proto::{
+        Address, Census, Witness,
+        replica_set::{Counters, Link, Listing, Look, ReplicaSet},
+    },
     time::Timestamp,
 };
 
@@ -15,11 +19,55 @@ pub(super) struct Deployment {
     checks_slots: bool,
     /// The number of replicas that acknowledge.
     online: u32,
-    /// The time at which that number has last fallen.
-    left_at: Timestamp,
+    /// The number of replicas that have ever come.
+    syncs: u64,
+    /// The remembered number of each confirmation with a grace period.
+    sets: Vec<(Confirm, ReplicaSet)>,
+    /// Whether the last wait has had too few acknowledgements.
+    has_missed: bool,
     /// The data of the replicas; `None` if the server has never had any. They lag as far behind as `WAIT` allows.
     replica: Option<Store>,
     failovers: u64,
+}
+
+impl Deployment {
+    /// Returns what the server would tell about its replicas.
+    fn listing(&self) -> Listing {
+        let link = |number| Link {
+            address: Address::new(format!("replica-{number}"), 6379),
+            is_online: true,
+            offset: 1,
+        };
+        let departures = self.syncs - u64::from(self.online);
+        let counters = Counters {
+            syncs: self.syncs,
+            departures,
+            has_had_replica: true,
+            ..Counters::default()
+        };
+        let links = (1..=self.online).map(link).collect();
+        Listing { has_backlog: true, links, counters: Some(counters), ..Listing::default() }
+    }
+
+    /// Lets the record of `confirm` learn from a wait at `now`, and returns it.
+    fn observe(&mut self, confirm: Confirm, now: Timestamp) -> &ReplicaSet {
+        let look = Look {
+            at: now,
+            listing: Some(self.listing()),
+            acked: Some(self.online),
+            ..Look::default()
+        };
+        let confirm = confirm.without_timeout();
+        let at = self.sets.iter().position(|(it, _)| *it == confirm).unwrap_or_else(|| {
+            self.sets.push((confirm, ReplicaSet::new(confirm)));
+            self.sets.len() - 1
+        });
+        let set = &mut self.sets[at].1;
+        if let Some(proposal) = set.propose(&look) {
+            set.adopt(look, proposal.fallen.unwrap_or(proposal.record), Ok(()));
+        }
+        set
+    }
 }
 
 impl TestServer {
@@ -33,10 +81,20 @@ impl TestServer {
         self.clock.wait_for_background();
         let now = self.clock.now();
         let deployment = &mut self.lock().deployment;
-        if count < deployment.online || deployment.replica.is_none() {
-            deployment.left_at = now;
+        // A server that begins without a replica has lost one.
+        let arrivals = if deployment.replica.is_none() {
+            count.max(1)
+        } else {
+            count.saturating_sub(deployment.online)
+        };
+        deployment.syncs += u64::from(arrivals);
+        if count > deployment.online {
+            deployment.has_missed = false;
         }
         deployment.online = count;
+        if count > 0 {
+            deployment.observe(Confirm::AUTOMATIC, now);
+        }
         if count > 0 || deployment.replica.is_none() {
             deployment.replica = Some(self.store.with_store(|store| store.clone()));
         }
@@ -72,26 +130,41 @@ impl TestServer {
         self.lock().deployment.replica.is_some()
     }
 
-    /// Lets the replicas catch up, and returns the acknowledgements that count for `confirm`.
-    pub(crate) fn acknowledge(&self, confirm: Confirm) -> u32 {
+    /// Returns whether the last wait has had too few acknowledgements.
+    pub(crate) fn has_missed(&self) -> bool {
+        self.lock().deployment.has_missed
+    }
+
+    /// Lets the replicas catch up, and returns the response to a wait for `confirm`.
+    pub(crate) fn acknowledge(&self, confirm: Confirm) -> Response {
         let online = self.lock().deployment.online;
         if confirm.replica_count() > 0 {
             self.set_replicas(online);
         }
+        let now = self.clock.now();
+        let deployment = &mut self.lock().deployment;
         // The store behaves as the deployment for which the form is meant.
-        let (witness, census) = if confirm.grace().is_some() {
-            let unchanged_for = self.clock.now().since(self.lock().deployment.left_at);
-            (Witness::History, Some(Census::History { in_sync: online, unchanged_for }))
-        } else if confirm.degrades() {
-            (Witness::Cluster, Some(Census::Cluster(online)))
-        } else {
-            (Witness::Sentinels, None)
+        let set = confirm.grace().map(|_| deployment.observe(confirm, now));
+        let witness = match set {
+            Some(_) => Witness::Period,
+            None if confirm.degrades() => Witness::Cluster,
+            None if confirm.accepts_connected() => Witness::Sentinels,
+            None => Witness::Absent(Shortfall::Replicas),
         };
-        let demand = witness.demand(confirm, online, Some(online), census);
-        if confirm.accepts_connected() && demand.is_some_and(|(required, _)| online >= required) {
-            return confirm.required();
-        }
-        online.min(confirm.replica_count()).saturating_add(u32::from(confirm.is_aof()))
+        let all = set.map_or(confirm.required(), ReplicaSet::needed);
+        let demand =
+            witness.demand(confirm, all, online, Some(online), Some(&Census::Alive(online)));
+        let acked = online.saturating_add(u32::from(confirm.is_aof()));
+        let response = match demand {
+            Some((required, _)) if acked >= required => Response::Replicated,
+            _ => {
+                let cause =
+                    set.map_or(Shortfall::Replicas, |it| it.explain(Shortfall::Replicas, now));
+                Response::NotReplicated { acked, required: all, may_remain: false, cause }
+            }
+        };
+        deployment.has_missed = response != Response::Replicated;
+        response
     }
 
     /// Returns the error with which the client of a cluster refuses `op`, if slots are checked.

@@ -84,9 +84,10 @@ impl HeldLocks for LockGuard {
     }
 
     fn release_checked(self) -> Option<Error> {
-        let (key, state) = (self.key().clone(), self.lease().holder_state());
+        let lease = self.lease().clone();
+        let state = lease.holder_state();
         let reason = state.loss_after(self.release().ok())?;
-        Some(Error::Lost { key, reason })
+        Some(lease.loss_error(reason))
     }
 }
 
@@ -142,7 +143,7 @@ impl HeldLocks for LockGuards {
         let mut each = before.iter().zip(states).zip(self.release_each());
         each.find_map(|((lease, state), released)| {
             let reason = state.loss_after(released.ok())?;
-            Some(Error::Lost { key: lease.key().clone(), reason })
+            Some(lease.loss_error(reason))
         })
     }
 }

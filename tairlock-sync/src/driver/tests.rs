@@ -382,7 +382,7 @@ fn unreliable(loses_replies: bool) -> (Client, Arc<SharedStore>, Arc<Unreliable>
         timeouts: Timeouts { response: ms(50), ..Timeouts::default() },
         wait_mode: WaitMode::Push,
         confirm: None,
-        confirm_writes: None,
+        spares_writes: false,
         fence_retention: tairlock_core::FenceRetention::DEFAULT,
         command_set: CommandSet::Detect,
         clock: Clock::system(),

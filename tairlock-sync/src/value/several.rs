@@ -144,7 +144,7 @@ pub struct SeveralLoop<'a, S: ValueSet<Client>> {
 #[must_use]
 pub fn several_loop<S: ValueSet<Client>>(values: &Values<S>) -> SeveralLoop<'_, S> {
     let begun = values.begin().and_then(|(client, mut several)| {
-        let body = several.begin_update(&client.inner().state)?;
+        let body = several.begin_update(client.inner())?;
         Ok((client, Box::new(several), body))
     });
     SeveralLoop { set: &values.set, begun, originals: None }

@@ -33,6 +33,16 @@ impl Peer {
         }
     }
 
+    /// Returns whether it is a node of a cluster, if it has told.
+    pub(super) const fn is_node(&self) -> Option<bool> {
+        if let Self::Server(id) = self { Some(id.is_node()) } else { None }
+    }
+
+    /// Returns whether it is one server that tells nothing of its replication.
+    pub(super) const fn hides_term(&self) -> bool {
+        matches!(self, Self::Server(id) if !id.has_term())
+    }
+
     /// Checks that this is still the peer. `reply` is that to a [`ServerId::query_process`] behind a confirmation.
     pub(super) fn check(&self, reply: Option<&Reply>) -> Result<(), BackendError> {
         let cause = match (self, ServerId::parse(reply)) {

@@ -223,7 +223,10 @@ impl Lease {
             ttl,
             renew,
             fence: self.fence(),
-            confirm: confirm.map(|confirm| confirm.resolve(ttl).with_grace_of(None)),
+            // The default is that of the client which resumes the lease.
+            confirm: confirm
+                .filter(|it| !it.is_automatic())
+                .map(|it| it.resolve(ttl).with_grace_of(None)),
             hold: HoldLimits { min, max },
             detached_at: self.clock().unix_micros() / 1_000,
         }

@@ -8,7 +8,7 @@ use std::{
 
 use super::Acquire;
 use crate::{
-    BackendError,
+    BackendError, Confirm,
     op::{Op, Response},
     proto::{Event, RequestId, StateMachine},
     time::Timestamp,
@@ -26,15 +26,21 @@ pub struct Together {
     ids: Vec<RequestId>,
     ops: Vec<Op>,
     timeout: Duration,
+    /// The rule that confirms all of the attempts.
+    confirm: Option<Confirm>,
     /// Whether the last lock was busy a moment ago. Those behind it would be acquired in vain, and be busy for others.
     is_contended: bool,
 }
 
 impl Together {
     /// Begins `acquire`, and adds its first attempt. Returns `false` if that is not sent together with others: a lock is
-    /// probably busy, or replicas must confirm the grant. The acquisition then continues by itself.
+    /// probably busy, or has another `confirm` than the others. The acquisition then continues by itself.
     pub fn add(&mut self, acquire: &mut Acquire, now: Timestamp) -> bool {
-        if self.is_contended || self.ids.len() == MAX_ATTEMPTS {
+        let confirm = acquire.request.terms.confirm.map(Confirm::without_timeout);
+        if self.ids.is_empty() {
+            self.confirm = confirm;
+        }
+        if self.is_contended || self.ids.len() == MAX_ATTEMPTS || confirm != self.confirm {
             return false;
         }
         let Some((id, op, timeout)) = acquire.first_attempt(now) else { return false };
@@ -49,7 +55,7 @@ impl Together {
     /// Returns the request, and the timeout of its reply; `None` if no attempt was added.
     pub fn request(&mut self) -> Option<(Op, Duration)> {
         let mut ops = mem::take(&mut self.ops);
-        let op = if ops.len() > 1 { Op::AcquireBatch(ops) } else { ops.pop()? };
+        let op = if ops.len() > 1 { batch(ops) } else { ops.pop()? };
         Some((op, self.timeout))
     }
 
@@ -71,4 +77,15 @@ impl Together {
         }
         are_granted.into_iter().take_while(|is_granted| *is_granted).count()
     }
+}
+
+/// Returns the batch of `ops`. If they are confirmed, they share the wait of the most hasty one.
+fn batch(ops: Vec<Op>) -> Op {
+    let confirmed =
+        ops.iter().filter_map(|op| if let Op::Confirmed(it) = op { Some(it) } else { None });
+    let Some(hastiest) = confirmed.clone().min_by_key(|it| it.total_timeout()) else {
+        return Op::AcquireBatch(ops);
+    };
+    let parts = confirmed.clone().map(|it| it.op.clone()).collect();
+    hastiest.with_op(Op::AcquireBatch(parts)).urgent(confirmed.clone().any(|it| it.is_urgent))
 }

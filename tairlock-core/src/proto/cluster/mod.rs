@@ -7,13 +7,13 @@ pub mod redirect;
 mod tests;
 pub mod topology;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use crate::{
-    BackendError, BackendErrorKind, Confirm,
+    BackendError, BackendErrorKind,
     election::LeaderState,
     key::slot::slot,
-    op::{ConfirmedOp, Op, Patience, Renewal, Response},
+    op::{ConfirmedOp, Op, Renewal, Response},
 };
 use redirect::Redirect;
 use topology::{Address, Topology};
@@ -32,7 +32,7 @@ const MAX_REDIRECTS: u8 = 5;
 pub struct ClusterRequest {
     op: Op,
     /// The other fields of its [`ConfirmedOp`], if replicas must acknowledge it.
-    confirm: Option<(Confirm, Duration, bool, Option<Patience>)>,
+    confirm: Option<Box<ConfirmedOp>>,
     /// A request per lease of a batch; one request for any other operation.
     slots: Vec<SlotRequest>,
     epoch: u64,
@@ -64,9 +64,8 @@ impl ClusterRequest {
     #[must_use]
     pub fn new(op: Op) -> Self {
         let (op, confirm) = match op {
-            Op::Confirmed(confirmed) => {
-                let ConfirmedOp { op, confirm, each, is_urgent, patience } = *confirmed;
-                (op, Some((confirm, each, is_urgent, patience)))
+            Op::Confirmed(mut confirmed) => {
+                (std::mem::replace(&mut confirmed.op, Op::RenewBatch(Vec::new())), Some(confirmed))
             }
             // While the slot moves, the two keys may be on different nodes.
             Op::InspectLeader(key) => (LeaderState::direct_request(&key), None),
@@ -123,9 +122,8 @@ impl ClusterRequest {
         }
         let node_request = |((to, ask), slots): ((Address, bool), Vec<usize>)| {
             let mut op = self.op_of(&slots);
-            if let Some((confirm, each, is_urgent, patience)) = self.confirm.clone() {
-                op =
-                    Op::Confirmed(Box::new(ConfirmedOp { op, confirm, each, is_urgent, patience }));
+            if let Some(confirmed) = &self.confirm {
+                op = confirmed.with_op(op);
             }
             NodeRequest { to, op, ask, slots }
         };

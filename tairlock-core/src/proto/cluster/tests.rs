@@ -1,5 +1,7 @@
 //! Tests of operations in a simulated cluster of two nodes.
 
+use std::time::Duration;
+
 use super::*;
 use crate::{Key, Token, Ttl, error::shortfall::Shortfall, proto::SlotRange};
 
@@ -179,7 +181,7 @@ fn renewals_are_confirmed_per_node() {
     let mut topology = known();
     let names: Vec<String> = (0..20).map(|number| format!("k{number}")).collect();
     let batch = Op::RenewBatch(names.iter().map(|name| renewal(name)).collect());
-    let confirm = Confirm::replicas(1).timeout(Duration::from_millis(7));
+    let confirm = crate::Confirm::replicas(1).timeout(Duration::from_millis(7));
     let each = Duration::from_secs(1);
     let mut cluster_request = ClusterRequest::new(batch.confirmed(Some(confirm), each));
     let few = Response::NotReplicated {

@@ -150,12 +150,6 @@ impl Topology {
         &self.primaries
     }
 
-    /// Returns whether the slot map lists a replica.
-    #[must_use]
-    pub const fn has_replicas(&self) -> bool {
-        !self.replicas.is_empty()
-    }
-
     /// Returns every primary that serves a slot, with the first of its slots.
     #[must_use]
     pub fn first_slots(&self) -> Vec<(Address, u16)> {

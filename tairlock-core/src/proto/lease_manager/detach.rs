@@ -20,7 +20,7 @@ impl<R: Clone> LeaseManager<R> {
         now: Timestamp,
     ) -> Result<DetachedLease, Error> {
         if let LeaseState::Lost(reason) = lease.update(now, &mut self.notices) {
-            return Err(Error::Lost { key: lease.key().clone(), reason });
+            return Err(lease.loss_error(reason));
         }
         let managed = self.remove(handle.id).ok_or(Error::Closed)?;
         for in_flight in self.in_flight.values_mut() {
@@ -34,6 +34,6 @@ impl<R: Clone> LeaseManager<R> {
         lease.release_ticket(&mut self.notices);
         let min =
             managed.plan.retain_until.map(|until| until.since(now)).filter(|min| !min.is_zero());
-        Ok(lease.to_detached(managed.ttl, managed.renew, managed.confirm, min, now))
+        Ok(lease.to_detached(managed.key_ttl(), managed.renew, managed.confirm, min, now))
     }
 }

@@ -95,7 +95,7 @@ impl Leases {
         assert_eq!(self.store.apply(&op, now), Ok(Response::Granted));
         let facts = granted(token, ttl, now);
         let (renew, hold, confirm) = (true, HoldLimits::default(), None);
-        Grant { key, ttl, renew, hold, confirm, facts }
+        Grant { key, ttl, renew, hold, confirm, has_default_ttl: false, facts }
     }
 
     /// Runs until `end`; the store replies at once unless `fails` returns `true`. Returns the sends.

@@ -90,7 +90,15 @@ fn lease_is_transferred_32_times_at_most() {
         assert!(of.drop_guard(at(1)));
         let Ok(AcquireOutcome::Granted(facts)) = of.poll_next(at(1)) else { panic!() };
         let (ttl, hold) = (wanted.ttl, wanted.hold);
-        let grant = Grant { key: key(), ttl, renew: true, hold, confirm: None, facts };
+        let grant = Grant {
+            key: key(),
+            ttl,
+            renew: true,
+            hold,
+            confirm: None,
+            has_default_ttl: false,
+            facts,
+        };
         let ticket = of.next.take_ticket();
         of.holder = of.leases.manager.register(grant, (), Some(ticket), at(1));
         of.next = caller(&of.keys, &wanted, "me", at(1));

@@ -46,6 +46,11 @@ pub(super) async fn drive(
                 }
             }
         }
+        // A caller that was cancelled meanwhile has sent its release, so its grant would stay. And
+        // an update that was cancelled while it was held back must not be applied afterwards.
+        group.drop_unsent(|at| {
+            jobs.get(at).or_else(|| joined.get(&at)).is_none_or(Job::is_abandoned)
+        });
         ended = group.step(|| pool.is_starving()).await;
         for (at, response) in ended.extract_if(.., |(at, _)| *at >= jobs.len()) {
             if let Some(job) = joined.remove(&at) {

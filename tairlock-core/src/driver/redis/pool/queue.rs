@@ -129,6 +129,13 @@ impl Ticket {
     }
 }
 
+impl Job {
+    /// Returns whether its caller has left.
+    pub(super) fn is_abandoned(&self) -> bool {
+        Arc::strong_count(&self.ticket) == 1
+    }
+}
+
 impl Drop for Job {
     /// The caller must not wait for a task that has panicked.
     fn drop(&mut self) {

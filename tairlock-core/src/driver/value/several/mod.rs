@@ -117,14 +117,15 @@ impl SeveralValues {
     ///
     /// # Errors
     /// [`Error::WouldDeadlock`] inside the body of an update of one of the values.
-    pub fn begin_update(&mut self, state: &ClientState) -> Result<Body, Error> {
+    pub fn begin_update(&mut self, client: &ClientCore) -> Result<Body, Error> {
+        let state = &client.state;
         let keys: Arc<[Key]> = self.keys().collect();
         let body = Body::of_several(self.client_id, Arc::clone(&keys), self.first().attempts)?;
         // A nested update would wait for others that wait for the update around it.
         self.turn =
             (!Body::is_inside_update()).then(|| Turn::new(state, keys, self.first().attempts == 1));
         let options = self.values.iter().map(|(request, _)| (&request.key, request.confirm));
-        self.confirm = state.writes.confirmation(self.client_id, options);
+        self.confirm = client.confirmation(options);
         self.telemetry = Some(UpdateTelemetry::begin(self.first().name));
         Ok(body)
     }

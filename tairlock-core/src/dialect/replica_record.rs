@@ -1,0 +1,217 @@
+//! The commands that read a primary's replication, and keep the [`Record`] of its replicas.
+
+use std::time::Duration;
+
+use super::{
+    Batch, Command, Reply,
+    lua::{Form, LuaScript, lua_script},
+    replication::listed_replicas,
+    server_id::field_of,
+};
+use crate::{
+    BackendErrorKind, Confirm, Key,
+    key::slot::tag_of_slot,
+    proto::{
+        Address,
+        replica_set::{Absence, Counters, Link, Listing, Record},
+    },
+};
+
+static SCRIPT: LuaScript = lua_script!("clock.lua", "replica_record.lua");
+
+/// Stands for a part of the record that has no value.
+const NONE: &str = "-";
+
+/// A reply that proves nothing, because the server is a replica or has a passing error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Inconclusive;
+
+/// Returns the command that asks for a [`Listing`] without counters.
+#[must_use]
+pub fn query_listing() -> Command {
+    Command::new("INFO").arg("replication")
+}
+
+/// Returns the commands that ask for a whole [`Listing`].
+#[must_use]
+pub fn query_counters() -> Batch {
+    vec![Command::new("INFO"), Command::new("INFO").arg("commandstats")]
+}
+
+/// Parses the replies to [`query_listing`] or [`query_counters`]. Returns `None` if the server
+/// hides its replicas.
+///
+/// # Errors
+/// [`Inconclusive`].
+pub fn parse_listing(replies: &[Reply]) -> Result<Option<Listing>, Inconclusive> {
+    let info = match replies.first() {
+        Some(Reply::Bytes(info)) => String::from_utf8_lossy(info),
+        Some(Reply::Error(error)) if error.is_transient() => return Err(Inconclusive),
+        _ => return Ok(None),
+    };
+    let field = |name| field_of(&info, name);
+    if matches!(field("role"), Some("slave" | "replica")) {
+        return Err(Inconclusive);
+    }
+    let lines: Vec<_> = listed_replicas(&info).collect();
+    let has_backlog = field("repl_backlog_active").map(|it| it != "0");
+    // Redis Enterprise lists a placeholder, and no backlog, whether it has a replica or not.
+    let has_backlog = has_backlog.filter(|has_backlog| *has_backlog || lines.is_empty());
+    let Some((term, has_backlog)) = field("master_replid").zip(has_backlog) else {
+        return Ok(None);
+    };
+    let replicas = lines.iter().filter(|it| !it.is_backup() && !it.is_second_channel(&lines));
+    let mut links: Vec<_> = replicas
+        .map(|it| Link {
+            address: address(&it.address),
+            is_online: it.is_online,
+            offset: it.offset,
+        })
+        .collect();
+    links.sort_by_key(|it| std::cmp::Reverse(it.offset));
+    let counters = replies.get(1).and_then(|commands| {
+        let number = |name| field(name)?.parse::<u64>().ok();
+        let syncs = number("sync_full")? + number("sync_partial_ok")?;
+        Some(Counters {
+            syncs,
+            departures: syncs.saturating_sub(lines.len() as u64),
+            accepted: number("total_connections_received")?,
+            // A backup sends `SYNC`, and a replica `PSYNC`. A server that does not tell may have had one.
+            has_had_replica: commands_of(commands).is_none_or(|it| it.contains("cmdstat_psync")),
+            uptime: Duration::from_secs(number("uptime_in_seconds")?),
+        })
+    });
+    let former_term = field("master_replid2").map(Box::from);
+    Ok(Some(Listing { term: term.into(), former_term, has_backlog, links, counters }))
+}
+
+fn commands_of(reply: &Reply) -> Option<&str> {
+    let Reply::Bytes(bytes) = reply else { return None };
+    str::from_utf8(bytes).ok().filter(|it| it.contains("cmdstat_"))
+}
+
+/// The place of a [`Record`] on its primary.
+#[derive(Debug)]
+pub struct RecordPlace {
+    key: Key,
+    field: String,
+}
+
+/// The reply to a command of a [`RecordPlace`].
+#[derive(Debug)]
+pub struct StoredRecord {
+    /// `None` if there is none, or none that can be read.
+    pub record: Option<Record>,
+    text: String,
+    /// The server's time, in milliseconds.
+    now: u64,
+}
+
+impl RecordPlace {
+    /// Returns the place for clients with this `prefix` and `confirm`, in a shard's first `slot`.
+    ///
+    /// Each stated number and period has its own field. Otherwise a client with a short period
+    /// would end the pause of one that needs a long period.
+    #[must_use]
+    pub fn new(prefix: &[u8], slot: Option<u16>, confirm: Confirm) -> Self {
+        let key = match slot.map(tag_of_slot) {
+            Some(tag) => [format!("{{{tag}}}:tairlock:replicas:").as_bytes(), prefix].concat(),
+            None => [prefix, b"tairlock:replicas"].concat(),
+        };
+        let field = match confirm.stated().zip(confirm.grace()) {
+            Some((count, period)) => format!("needed:{count}:{}", period.as_secs()),
+            None => "needed".to_owned(),
+        };
+        Self { key: Key::internal(key), field }
+    }
+
+    /// Returns the command that reads the record. It carries its script, because the record
+    /// matters most on a new primary, which lacks the script.
+    #[must_use]
+    pub fn read(&self) -> Command {
+        SCRIPT.command(Form::Inline, &[&self.key]).arg(self.field.as_str())
+    }
+
+    /// Returns the command that stores `record`, unless another client has replaced `stored`.
+    #[must_use]
+    pub fn replace(&self, stored: &StoredRecord, record: &Record) -> Command {
+        self.read().arg(stored.text.as_str()).arg(encode(record, stored.now).as_str())
+    }
+}
+
+impl StoredRecord {
+    /// Parses the reply. Returns `None` if the user may not keep the record on this server.
+    ///
+    /// # Errors
+    /// [`Inconclusive`].
+    pub fn parse(reply: Option<&Reply>) -> Result<Option<Self>, Inconclusive> {
+        match reply {
+            Some(Reply::Array(parts)) => Ok(Self::of_parts(parts)),
+            // The slot of the record may move for hours, while others are served.
+            Some(Reply::Error(it))
+                if it.is_transient() && it.kind() != BackendErrorKind::Cluster =>
+            {
+                Err(Inconclusive)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns whether this reply to [`RecordPlace::replace`] shows a later record than `earlier`.
+    #[must_use]
+    pub fn has_replaced(&self, earlier: &Self) -> bool {
+        self.text != earlier.text
+    }
+
+    fn of_parts(parts: &[Reply]) -> Option<Self> {
+        let [Reply::Bytes(now), Reply::Bytes(text)] = parts else { return None };
+        let now = str::from_utf8(now).ok()?.parse().ok()?;
+        let text = String::from_utf8_lossy(text).into_owned();
+        Some(Self { record: decode(&text, now), text, now })
+    }
+}
+
+/// Returns the text of `record` at the server's time `now`. `docs/design/formats.md` describes it.
+fn encode(record: &Record, now: u64) -> String {
+    let list = |addresses: &[Address]| {
+        let each: Vec<_> = addresses.iter().map(|it| format!("{}:{}", it.host, it.port)).collect();
+        if each.is_empty() { NONE.to_owned() } else { each.join(",") }
+    };
+    let term = record.term.as_deref().unwrap_or(NONE);
+    let mut text =
+        format!("{} {term} {} {}", record.needed, list(&record.members), list(&record.laggards));
+    if let Some(Absence { lasted, unwatched, best, counters }) = record.absence {
+        let seen = u128::from(now).saturating_sub(unwatched.as_millis());
+        text += &format!(" {} {seen} {best}", lasted.as_millis());
+        text.extend(counters.map(|(syncs, accepted)| format!(" {syncs} {accepted}")));
+    }
+    text
+}
+
+fn decode(text: &str, now: u64) -> Option<Record> {
+    let mut words = text.split(' ');
+    let needed = words.next()?.parse().ok()?;
+    let term = Some(words.next()?).filter(|it| *it != NONE).map(Box::from);
+    let mut list =
+        || Some(words.next()?.split(',').filter(|it| *it != NONE).map(address).collect());
+    let members = list()?;
+    let laggards = list()?;
+    let numbers: Vec<u64> = words.map_while(|it| it.parse().ok()).collect();
+    let absence = match numbers[..] {
+        // A clock that was set back tells nothing about the period, which then begins again.
+        [lasted, seen, best, ref counters @ ..] if seen <= now => Some(Absence {
+            lasted: Duration::from_millis(lasted),
+            unwatched: Duration::from_millis(now - seen),
+            best: best.try_into().ok()?,
+            counters: counters.first_chunk().map(|&[syncs, accepted]| (syncs, accepted)),
+        }),
+        _ => None,
+    };
+    Some(Record { needed, term, members, laggards, absence })
+}
+
+/// Parses `HOST:PORT`, in which an IPv6 address has no brackets.
+fn address(text: &str) -> Address {
+    let (host, port) = text.rsplit_once(':').unwrap_or((text, ""));
+    Address::new(host, port.parse().unwrap_or_default())
+}

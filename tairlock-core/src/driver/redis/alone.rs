@@ -1,0 +1,166 @@
+//! The default confirmation on an ordinary connection, by the rules of [`Solitude`](crate::proto::Solitude).
+
+use std::{sync::Weak, time::Duration};
+
+use super::{endpoint::Endpoint, pool::Pool};
+use crate::{
+    BackendError, BackendErrorKind, Confirm, dialect,
+    driver::backend::{Call, Connection},
+    error::{backend::ConfirmFailure, shortfall::OPT_OUT},
+    op::{ConfirmedOp, Op, Response},
+    proto::{ConfirmSequence, Replication, replica_set::Listing},
+};
+
+/// Executes `op`, which is `confirmed` by default, on the ordinary `connection`. If the server
+/// turns out to have replicas, a confirming connection takes it over.
+pub(super) async fn execute(
+    connection: &dyn Connection,
+    endpoint: &Endpoint,
+    (op, confirmed): (&Op, &ConfirmedOp),
+    call: Call,
+    timeout: Duration,
+) -> Result<Response, BackendError> {
+    let replicas = &endpoint.replicas;
+    // On the heap, because it is rare, and every operation's future would hold room for it.
+    if replicas.state() != Replication::Alone
+        && let Some(response) = Box::pin(settle(connection, endpoint, op, call, timeout)).await?
+    {
+        return Ok(response);
+    }
+    let response = connection.execute(&confirmed.op, call, timeout.min(confirmed.each)).await?;
+    let (is_accepted, must_retry) = {
+        let mut solitude = replicas.solitude();
+        (solitude.accepts_unconfirmed(), solitude.take_retry(endpoint.now()))
+    };
+    if must_retry {
+        retry_in_background(endpoint);
+    }
+    if is_accepted || !ConfirmSequence::needs_acks(confirmed, &response) {
+        if let Some(key) = confirmed.op.routing_key() {
+            replicas.automatic.on_write(endpoint, key, confirmed.confirm);
+        }
+        return Ok(response);
+    }
+    // A backup leaves the same trace as a replica, and must fail no call.
+    if replicas.state() == Replication::Changed {
+        Box::pin(look(connection, endpoint)).await.map_err(BackendError::into_ambiguous)?;
+    }
+    if replicas.solitude().accepts_unconfirmed() {
+        return Ok(response);
+    }
+    // As after a lost reply, the caller finds its write again, and has that confirmed.
+    let text = "the server has got a replica, which may lack the write";
+    Err(BackendError::ambiguous(BackendErrorKind::Unreachable, text))
+}
+
+/// Finds out at the start of a client whether it can wait for the replicas.
+///
+/// # Errors
+/// The refusal that every write would get. Other errors are left to the first call.
+pub(super) async fn start(
+    connection: &dyn Connection,
+    endpoint: &Endpoint,
+) -> Result<(), BackendError> {
+    let timeout = endpoint.timeouts().response;
+    match settle(connection, endpoint, &nothing(timeout), Call::default(), timeout).await {
+        Err(error) if error.is_denied() && error.confirm_failure.is_some() => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Returns an operation that writes nothing, for which a confirming connection makes its checks.
+fn nothing(timeout: Duration) -> Op {
+    Op::RenewBatch(Vec::new()).confirmed(Some(Confirm::AUTOMATIC), timeout)
+}
+
+/// Finds out whether the server is alone. If it is not, returns the response to the confirmed `op`.
+async fn settle(
+    connection: &dyn Connection,
+    endpoint: &Endpoint,
+    op: &Op,
+    call: Call,
+    timeout: Duration,
+) -> Result<Option<Response>, BackendError> {
+    let replicas = &endpoint.replicas;
+    if replicas.state() == Replication::Unknown {
+        let at = endpoint.now();
+        let listing = ask(connection, endpoint).await?;
+        replicas.solitude().on_listing(listing.as_ref(), at);
+    }
+    let pool = replicas.commands_pool();
+    if replicas.state() == Replication::Changed || (pool.is_none() && replicas.state().waits()) {
+        look(connection, endpoint).await.map_err(BackendError::into_unsent)?;
+    }
+    match pool {
+        _ if replicas.state() == Replication::Alone => Ok(None),
+        Some(pool) => forward(&pool, op, call, timeout).await,
+        None => {
+            let text = format!(
+                "the server has a replica, and waiting for it would block {}",
+                endpoint.address()
+            );
+            let hint = format!("build the client by `url` or `redis_client`, or {OPT_OUT}");
+            let error = BackendError::new(BackendErrorKind::Unsupported, text).with_hint(&hint);
+            Err(error.with_confirm_failure(ConfirmFailure::Unavailable))
+        }
+    }
+}
+
+/// Executes `op` on a confirming connection. Returns `None` if that finds the server unable to confirm.
+async fn forward(
+    pool: &Pool,
+    op: &Op,
+    call: Call,
+    timeout: Duration,
+) -> Result<Option<Response>, BackendError> {
+    loop {
+        match pool.execute(op, call, timeout).await {
+            Err(error) if error.confirm_failure == Some(ConfirmFailure::HungUp) => {}
+            Err(error) if error.confirm_failure == Some(ConfirmFailure::GivenUp) => {
+                return Ok(None);
+            }
+            response => return response.map(Some),
+        }
+    }
+}
+
+/// Checks once more whether the server can confirm, because a proxy or an ACL may have changed.
+fn retry_in_background(endpoint: &Endpoint) {
+    let Some(pool) = endpoint.replicas.background_pool().and_then(Weak::upgrade) else { return };
+    let timeout = endpoint.timeouts().response;
+    let retry = async move {
+        _ = pool.execute(&nothing(timeout), Call::default(), timeout).await;
+    };
+    endpoint.io().spawn_background(Box::pin(retry));
+}
+
+/// Reads the record. A client that cannot wait keeps none, and goes by the present list.
+async fn look(connection: &dyn Connection, endpoint: &Endpoint) -> Result<(), BackendError> {
+    let replicas = &endpoint.replicas;
+    if replicas.commands_pool().is_some() {
+        return replicas.automatic.update(endpoint, connection, None, None).await;
+    }
+    let listing = ask(connection, endpoint).await?;
+    let cause = "the client has only a connection or a pool of your own, which WAIT would block";
+    replicas.on_unable(endpoint, cause, true, listing.as_ref());
+    Ok(())
+}
+
+/// Asks for the replicas in a round trip of its own. Returns `None` if the server does not tell.
+pub(super) async fn ask(
+    connection: &dyn Connection,
+    endpoint: &Endpoint,
+) -> Result<Option<Listing>, BackendError> {
+    let replicas = &endpoint.replicas;
+    if !replicas.may_list() {
+        return Ok(None);
+    }
+    let batch = vec![dialect::query_listing()];
+    let replies = connection.send_batch(batch, endpoint.timeouts().response).await;
+    // With a stated command set, no probe has shown whether a proxy ends the connection at this.
+    if !endpoint.last_opened().0.is_detected() && replicas.state() == Replication::Unknown {
+        replicas.listing_hangups.record(replies.as_ref().is_err_and(BackendError::is_hangup));
+    }
+    let replies = replies.map_err(BackendError::into_unsent)?;
+    Ok(dialect::parse_listing(&replies).unwrap_or_default())
+}
