@@ -157,7 +157,7 @@ fn checklist_outlasts_the_pause_of_each_deployment() {
     let split_vote = number_after(&production, "the failover then takes about ");
     let silent_replica = number_after(&production, "\nrepl-timeout ");
     let node_timeouts = number_after(&deployments, "twice `cluster-node-timeout`: ");
-    let grace = number_after(&deployments, "TAIRLOCK_CONFIRM=degrading:1:");
+    let grace = number_after(&deployments, "After the grace period of ");
     let switchover = number_after(&tair, "up to 30 s, and ");
     // A call is promised to outlast a missing replica only for this share of its time.
     let percent = number_after(&page("reference/reliability.md"), "It may be away for ");
@@ -172,9 +172,14 @@ fn checklist_outlasts_the_pause_of_each_deployment() {
         let row = rows.iter().find(|row| row[0].contains(deployment)).expect(deployment);
         let wait = number_after(row[1], "");
         assert!(wait > failover && wait * percent >= lost_replica * 100, "{row:?}");
-        // The first of the failures can come at the very start of the pause.
-        let tolerated = (number_after(row[2], "") - 1) * period;
-        assert!(tolerated >= wait, "{row:?}");
+    }
+    // The health check passes in a pause, and fails only in the failover itself.
+    for (words, failover) in
+        [("your longest failover: ", split_vote.max(node_timeouts)), ("for 30 s, or ", switchover)]
+    {
+        // The first of the failures can come at the very start of the failover.
+        let tolerated = (number_after(&checklist, words) - 1) * period;
+        assert!(tolerated >= failover, "{words}");
     }
 }
 
