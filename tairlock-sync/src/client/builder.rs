@@ -38,7 +38,7 @@ const MAX_POOL_SIZE: usize = 1_000_000;
 /// # fn main() -> Result<(), tairlock_sync::Error> {
 /// let client = tairlock_sync::Client::builder()
 ///     .prefix("billing:") // unless TAIRLOCK_PREFIX is set
-///     .env() // TAIRLOCK_URL, TAIRLOCK_CONFIRM and the other variables
+///     .env() // TAIRLOCK_URL and the other variables
 ///     .build()?;
 /// let guard = client.lock("lock:7").acquire()?; // the key is `billing:lock:7`
 /// # Ok(()) }
@@ -167,64 +167,34 @@ impl ClientBuilder {
         self
     }
 
-    /// Makes every lock wait until replicas have a copy of it. **Set this if your server has
-    /// replicas.** Defaults to no confirmation.
+    /// Replaces the rule for the replicas that must acknowledge a write.
     ///
-    /// Redis replies before its replicas have a write. If the primary fails at that moment, the
-    /// promoted replica does not know your lock, and grants it to a second holder. With `confirm`,
-    /// an acquire or a renewal counts only after the replicas have acknowledged it.
-    ///
-    /// Choose the value by your deployment. **The number must count all replicas of a primary**,
-    /// or a failover can promote a replica that lacks the lock. [`Client::doctor`] reports the
-    /// value that fits your servers.
-    ///
-    /// | Deployment | In code | As `TAIRLOCK_CONFIRM` |
-    /// |---|---|---|
-    /// | sentinels, with two replicas | [`Confirm::connected_of(2)`](Confirm::connected_of) | `connected-of:2` |
-    /// | a cluster, with one replica per primary | [`Confirm::degrading(1)`](Confirm::degrading) | `degrading:1` |
-    /// | one address that a failover moves to the replica, as on ElastiCache | [`Confirm::degrading_after(1, grace)`](Confirm::degrading_after) | `degrading:1:60s`, with `TAIRLOCK_TTL=130s` |
-    /// | a server that hides its one replica, such as Tair or Azure | [`Confirm::replicas(1)`](Confirm::replicas) | `1` |
-    ///
-    /// With the last form, no lock is granted or renewed while the replica is down. That includes
-    /// the time after a failover, until the new primary has a replica. The other forms go on.
+    /// By default, grants, renewals, updates and records wait for all replicas, so that a failover
+    /// loses none of them. Calls then pause for up to 60 s while a replica is away. This client
+    /// never pauses, and accepts the losses:
     ///
     /// ```no_run
     /// use tairlock_sync::{Client, Confirm};
     ///
     /// # fn main() -> Result<(), tairlock_sync::Error> {
-    /// let builder = Client::builder().env().confirm(Confirm::connected_of(2));
-    /// let client = builder.confirm_writes(true).build()?;
-    /// let guard = client.lock("lock:prices").acquire()?; // The replicas have the lock too.
+    /// let client = Client::builder().env().confirm(Confirm::none()).build()?;
     /// # Ok(()) }
     /// ```
     ///
-    /// The client logs a warning if it finds more replicas than the number counts. Under sentinels,
-    /// or in a cluster with replicas, it also warns once of a lock for which nobody has chosen
-    /// `confirm`. Pass [`Confirm::none()`](Confirm::none) to accept that risk. Either warning can
-    /// be missing, so also run the doctor.
-    ///
-    /// The setting also covers the records of `once` and of idempotent requests, and the values
-    /// that their bodies write through this client. To confirm all other writes of values too, set
-    /// [`confirm_writes`](Self::confirm_writes). A single lock can override the setting with
-    /// [`Lock::confirm`](crate::Lock::confirm).
+    /// A single lock can override the setting with [`Lock::confirm`](crate::Lock::confirm), and a
+    /// value with [`Versioned::confirm`](crate::Versioned::confirm).
     pub const fn confirm(mut self, confirm: Confirm) -> Self {
         self.config.confirm = Some(confirm);
         self
     }
 
-    /// Sets whether writes of values also wait for the replicas that [`confirm`](Self::confirm)
-    /// names. Without `confirm`, this option has no effect.
+    /// Sets whether writes of values wait for the replicas, as locks do.
     ///
-    /// Defaults to `false`, so a failover can lose an update that has already returned `Ok`. If you
-    /// set `confirm` but never call this method, the client logs one warning at its first
-    /// unconfirmed write.
+    /// Defaults to `true`. With `false`, a failover can lose an update that has returned `Ok`.
     ///
     /// The option covers versioned values, multi-key and guarded updates, fenced values, and a
-    /// semaphore's `resize`. Writes inside a run of `once` are confirmed even without it. A value's
+    /// semaphore's `resize`. Writes inside a run of `once` are confirmed in any case. A value's
     /// own [`confirm`](crate::Versioned::confirm) overrides the client's setting.
-    ///
-    /// With `true`, an ACL user with restricted keys also needs the key pattern
-    /// `~{*}:tairlock:barrier:*`.
     pub const fn confirm_writes(mut self, confirms: bool) -> Self {
         self.config.confirm_writes = Some(confirms);
         self
@@ -234,9 +204,10 @@ impl ClientBuilder {
     /// Defaults to 10 s. For any other value, building fails with [`ConfigError::Setting`].
     ///
     /// The TTL is how long a lock outlives its last renewal, so a crashed holder blocks other
-    /// callers for up to this long. Locks cannot be renewed during a failover. Set the TTL to twice
-    /// the longest pause that a failover or a lost replica causes, plus 10 s: 130 s for a pause of
-    /// 60 s.
+    /// callers for up to this long. Locks cannot be renewed during a failover, or while a replica
+    /// is away. So if the server has replicas, the first renewal raises the default to 130 s,
+    /// except in an election. A TTL that you set never grows, and outlasts a pause if it is twice
+    /// as long, plus 10 s.
     ///
     /// Two options of a lock shorten this TTL. A lock with a shorter `max_hold` uses its `max_hold`
     /// as its TTL, down to 10 s. A lock with `renew(false)` always uses 10 s, because its TTL is

@@ -16,10 +16,9 @@ impl ClientBuilder {
     /// for each. As soon as one names a newer primary, all connections move: nothing is granted, renewed or written on
     /// the old one any more, although it may still accept that.
     ///
-    /// A failover can lose the last writes: those that were not replicated, and those between the replica's promotion
-    /// and the client's move. The holder of a lock that is lost in this way notices it at its next renewal after the
-    /// move at the latest. A client that reaches the old primary, and no sentinel that knows of the new one, stays
-    /// where it is. [`ClientBuilder::confirm`] keeps one holder in both cases, if the promoted replica must confirm.
+    /// By default, a write counts only when the replicas have it, so a failover keeps it. With `Confirm::none()` as
+    /// [`ClientBuilder::confirm`], a failover can lose the last writes, and a client that reaches the old primary, but
+    /// no sentinel that knows of the new one, keeps writing there.
     ///
     /// [`ClientBuilder::build`] fails as for one server, and with [`ConfigError::Address`] if there is no sentinel, or
     /// one that has a database or is a unix socket. If no sentinel knows the name, the error's kind is

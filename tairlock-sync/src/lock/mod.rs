@@ -60,8 +60,7 @@ impl Lock {
     /// - [`Error::Backend`], or [`Error::NoQuorum`] on a quorum: a server or the network failed.
     ///   The call retries a temporary failure until the wait is over, and returns a permanent
     ///   failure, such as a missing permission, at once.
-    /// - [`Error::NotReplicated`]: the lock has [`confirm`](Lock::confirm), and too few replicas
-    ///   acknowledged it in time.
+    /// - [`Error::NotReplicated`]: too few replicas [confirmed](Lock::confirm) the lock in time.
     /// - [`Error::WouldDeadlock`]: the call is inside a function with `#[distributed_lock]` that
     ///   already holds this lock. See [`Lock::reentrant`].
     /// - [`Error::Config`]: the key or an option is invalid, so nothing was sent.

@@ -38,7 +38,7 @@ impl LockAll {
     ///
     /// Locks that are free are acquired with one request. During the wait for a busy lock, the call holds those before it, and none
     /// behind it. The wait for each lock counts from the beginning of the call, so that it limits the whole call.
-    /// On a quorum and with `confirm`, each lock takes a request of its own, also after the end of the wait.
+    /// On a quorum, each lock takes a request of its own, also after the end of the wait.
     ///
     /// # Errors
     /// As [`Lock::acquire`](crate::Lock::acquire), for the first lock that was not acquired.

@@ -109,8 +109,8 @@ impl Semaphore {
     /// [`Error::OtherKind`] until nobody holds a permit, unless they [adopt](Self::adopt_permits) the new one. The number lasts
     /// only while somebody holds a permit: on an idle semaphore, the call succeeds and stores nothing.
     ///
-    /// Replicas confirm the change inside a confirmed run, and with
-    /// [`confirm_writes`](crate::ClientBuilder::confirm_writes). If too few do, the error is
+    /// Replicas confirm the change like a write of a value: see
+    /// [`confirm_writes`](crate::ClientBuilder::confirm_writes). If too few do, the error can be
     /// ambiguous. A semaphore that has opted out of the client's `confirm` does not wait for them.
     ///
     /// # Errors

@@ -243,7 +243,7 @@ impl TestStore {
     /// Gives the store one replica, or lets that replica catch up.
     ///
     /// The replica lags as far as a real one may: it receives later writes only when this is called again, or when a client waits for
-    /// it because of `confirm`. Without a replica, the store refuses `confirm`.
+    /// it, as clients do by default from now on. Without a replica, the store refuses a stated `confirm`.
     pub fn replicate(&self) {
         self.server.replicate();
     }
@@ -254,8 +254,8 @@ impl TestStore {
     /// # fn main() -> Result<(), tairlock_sync::Error> {
     /// let store = tairlock_sync::testing::TestStore::new();
     /// store.replicate();
-    /// let _safe = store.client().lock("a").confirm(tairlock_sync::Confirm::replicas(1)).acquire()?;
-    /// let _lost = store.client().lock("b").acquire()?;
+    /// let _safe = store.client().lock("a").acquire()?;
+    /// let _lost = store.client().lock("b").confirm(tairlock_sync::Confirm::none()).acquire()?;
     /// store.fail_over();
     /// store.assert_held("a");
     /// store.assert_released("b");
@@ -289,8 +289,8 @@ impl TestStore {
     ///
     /// A lock or a value that requires more replicas fails after the timeout of its [`Confirm`](crate::Confirm). Pass 0 for
     /// replicas that are cut off. For [`Confirm::connected_of`](crate::Confirm::connected_of) one replica is enough, as under
-    /// sentinels. [`Confirm::degrading`](crate::Confirm::degrading) needs none, as on a cluster. With a
-    /// grace period, that much time must have passed since the number fell.
+    /// sentinels. [`Confirm::degrading`](crate::Confirm::degrading) needs none, as on a cluster. With the
+    /// default or another grace period, writes pause for that time, from the first one that misses a replica.
     pub fn set_replicas(&self, count: u32) {
         self.server.set_replicas(count);
     }

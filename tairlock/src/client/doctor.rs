@@ -19,10 +19,11 @@ impl Client {
     /// Do not use it for a liveness probe. Restarting your service does not repair the server, and
     /// it interrupts work in progress.
     ///
-    /// The check acquires and releases a test lock, with the client's `confirm`. It takes two round
-    /// trips, and more with `confirm`. In a cluster, it tests every primary, and fails if any
-    /// primary fails. On a quorum, it passes if enough servers grant the lock. It tests only a
-    /// plain lock, so run [`doctor`](Self::doctor) to test values, fencing tokens and semaphores.
+    /// The check acquires and releases a test lock, in two round trips. It passes while writes
+    /// pause for a replica, unless the client's `confirm` has no grace period. In a cluster, it
+    /// tests every primary, and fails if any primary fails. On a quorum, it passes if enough
+    /// servers grant the lock. It tests only a plain lock, so run [`doctor`](Self::doctor) to test
+    /// values, fencing tokens and semaphores.
     ///
     /// The test lock's key begins with the client's prefix and `tairlock:probe:`, so your ACL user
     /// needs access to such keys. The check creates no `tracing` span, and the only metric that
@@ -41,7 +42,8 @@ impl Client {
     /// # Errors
     /// - [`Error::Backend`]: a server is unreachable, is too slow, or refuses writes (`OOM`,
     ///   `NOREPLICAS`, `READONLY`).
-    /// - [`Error::NotReplicated`]: too few replicas acknowledged the test lock.
+    /// - [`Error::NotReplicated`]: too few replicas acknowledged the test lock for a stated
+    ///   `confirm`.
     /// - [`Error::NoQuorum`]: too few servers of a quorum replied.
     /// - [`Error::Closed`]: the client has begun to shut down.
     /// - [`Error::Config`]: `timeout` is zero.
@@ -57,8 +59,7 @@ impl Client {
     /// first deployment, and after each change to the servers.
     ///
     /// The report names features that will not work, and settings with which a crash or a failover
-    /// can lose locks. If the server has replicas, and the client's `confirm` is missing or does
-    /// not fit them, the report gives the value of `TAIRLOCK_CONFIRM` to copy. The command
+    /// can lose locks. It shows the remembered number of replicas, and a running pause. The command
     /// `tairlock doctor`, from the crate `tairlock-cli`, prints the same report.
     ///
     /// ```
