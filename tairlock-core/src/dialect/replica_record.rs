@@ -215,3 +215,54 @@ fn address(text: &str) -> Address {
     let (host, port) = text.rsplit_once(':').unwrap_or((text, ""));
     Address::new(host, port.parse().unwrap_or_default())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn listing(info: &str) -> Result<Option<Listing>, Inconclusive> {
+        parse_listing(&[Reply::Bytes(info.replace(' ', "\r\n").into())])
+    }
+
+    #[test]
+    fn backups_and_second_channels_are_no_replicas() {
+        let info = "role:master master_replid:a repl_backlog_active:1 \
+            slave0:ip=h,port=0,state=wait_bgsave,offset=0 slave1:ip=::1,port=1,state=online,offset=3 \
+            slave2:ip=h,port=2,state=online,offset=9 slave3:ip=h,port=2,state=send_bulk,offset=0,type=rdb-channel";
+        let links = listing(info).unwrap().unwrap().links;
+        let addresses: Vec<_> = links.into_iter().map(|it| it.address).collect();
+        assert_eq!(addresses, [Address::new("h", 2), Address::new("::1", 1)]);
+    }
+
+    #[test]
+    fn missing_list_is_no_proof_that_there_is_no_replica() {
+        let placeholder = "role:master master_replid:a repl_backlog_active:0 \
+                           slave0:ip=0.0.0.0,port=0,state=online,offset=0";
+        for info in
+            ["", "role:master", "role:master connected_slaves:0 master_replid:a", placeholder]
+        {
+            assert_eq!(listing(info), Ok(None), "{info}");
+        }
+        assert_eq!(listing("role:slave master_replid:a repl_backlog_active:0"), Err(Inconclusive));
+    }
+
+    #[test]
+    fn record_is_read_as_it_was_written() {
+        let absence = Absence {
+            lasted: Duration::from_secs(12),
+            unwatched: Duration::from_millis(500),
+            best: 1,
+            counters: Some((3, 77)),
+        };
+        let members = vec![Address::new("::1", 1), Address::new("h", 2)];
+        let term = Some("a".into());
+        let record =
+            Record { needed: 2, term, members, laggards: Vec::new(), absence: Some(absence) };
+        let text = encode(&record, 9_500);
+        assert_eq!(text, "2 a ::1:1,h:2 - 12000 9000 1 3 77");
+        assert_eq!(decode(&format!("{text} later=1"), 9_500), Some(record.clone()));
+        assert_eq!(decode(&text, 8_999), Some(Record { absence: None, ..record }));
+        assert_eq!(decode(&encode(&Record::default(), 0), 0), Some(Record::default()));
+        assert_eq!(decode("", 0), None);
+    }
+}

@@ -171,3 +171,72 @@ impl Solitude {
         self.retry_at = None;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Replication::*, *};
+    use crate::proto::replica_set::Link;
+
+    fn at(millis: u64) -> Timestamp {
+        Timestamp::default() + Duration::from_millis(millis)
+    }
+
+    fn listing(has_backlog: bool, ports: &[u16]) -> Listing {
+        let link = |&port| Link { address: Address::new("h", port), is_online: true, offset: 7 };
+        Listing { has_backlog, links: ports.iter().map(link).collect(), ..Listing::default() }
+    }
+
+    fn alone() -> Solitude {
+        let mut solitude = Solitude::new(false);
+        solitude.on_listing(Some(&listing(false, &[])), at(0));
+        solitude
+    }
+
+    #[test]
+    fn every_pipeline_asks_after_a_second_until_one_is_answered() {
+        let mut solitude = alone();
+        assert_eq!([999, 1_000, 1_001].map(|it| solitude.is_due(at(it))), [false, true, true]);
+        solitude.on_listing(Some(&listing(false, &[])), at(1_000));
+        assert!(!solitude.is_due(at(1_999)) && solitude.accepts_unconfirmed());
+    }
+
+    #[test]
+    fn any_trace_of_a_replica_voids_the_reply_until_the_record_explains_it() {
+        for found in [Some(listing(true, &[])), Some(listing(true, &[1])), None] {
+            let mut solitude = alone();
+            solitude.on_listing(found.as_ref(), at(1_000));
+            assert_eq!((solitude.state(), solitude.accepts_unconfirmed()), (Changed, false));
+            // The answer to an earlier question comes late.
+            solitude.on_listing(Some(&listing(false, &[])), at(999));
+            assert_eq!(solitude.state(), Changed);
+        }
+    }
+
+    #[test]
+    fn server_is_alone_again_after_a_backup_or_a_period() {
+        let record = Record { laggards: vec![Address::new("h", 1)], ..Record::default() };
+        let mut solitude = Solitude::new(true);
+        assert_eq!(solitude.state(), Replicated);
+        solitude.on_record(Some(&record), 0, Some(&listing(true, &[1])), at(0));
+        solitude.on_listing(Some(&listing(true, &[1])), at(1_000));
+        assert_eq!(solitude.state(), Alone);
+        solitude.on_listing(Some(&Listing { term: "b".into(), ..listing(true, &[]) }), at(2_000));
+        assert_eq!(solitude.state(), Changed, "another primary has another record");
+    }
+
+    #[test]
+    fn client_that_cannot_wait_refuses_only_what_its_program_can_repair() {
+        for (can_repair, found, state, is_unprotected) in [
+            (true, Some(listing(true, &[1])), Refused, false),
+            (true, Some(listing(true, &[])), Alone, false),
+            (true, None, Alone, true),
+            (false, Some(listing(true, &[1])), Alone, true),
+        ] {
+            let mut solitude = Solitude::new(false);
+            assert_eq!(solitude.on_unable(can_repair, found.as_ref(), at(0)), is_unprotected);
+            assert_eq!((solitude.state(), solitude.accepts_unconfirmed()), (state, state == Alone));
+            let retries = [59_999, 60_000, 60_001].map(|it| solitude.take_retry(at(it)));
+            assert_eq!(retries, [false, is_unprotected, false]);
+        }
+    }
+}

@@ -279,12 +279,46 @@ mod tests {
 
     /// Returns the verdict after the first sentinels of three have answered.
     fn verdict(answers: &[SentinelAnswer], is_last_down: bool) -> Verdict {
+        verdict_on(&write(), answers, is_last_down)
+    }
+
+    fn verdict_on(
+        write: &PartlyConfirmed,
+        answers: &[SentinelAnswer],
+        is_last_down: bool,
+    ) -> Verdict {
         let mut vouching = Vouching::new(3);
         let request = vouching.request();
         for (index, answer) in answers.iter().enumerate() {
             vouching.on_answer(index, request, answer.clone());
         }
-        vouching.verdict(request, &write(), |index| is_last_down && index == 2)
+        vouching.verdict(request, write, |index| is_last_down && index == 2)
+    }
+
+    #[test]
+    fn write_without_a_replica_counts_only_if_none_can_be_promoted() {
+        let lonely = PartlyConfirmed { replicas: Vec::new(), ..write() };
+        let Heard(at, testimony) = names(1, 4, None) else { unreachable!() };
+        let reaches_none = Heard(at, Testimony { candidates: Vec::new(), ..testimony });
+        let mut answers = vec![reaches_none; 3];
+        assert_eq!(verdict_on(&lonely, &answers, false), Vouched);
+        answers[2] = names(1, 4, None);
+        assert_eq!(verdict_on(&lonely, &answers, false), Refused(UnlinkedReplica));
+    }
+
+    #[test]
+    fn period_ends_when_a_majority_trusts_the_primary() {
+        let overdue = PartlyConfirmed::overdue(server(1), Timestamp::default());
+        let trusts = || names(1, 4, None);
+        for (answers, expected) in [
+            (vec![trusts(), Terse(server(1))], Vouched),
+            (vec![names(1, 4, Some(1)), trusts(), trusts()], Vouched),
+            (vec![trusts(), Silent], Pending),
+            (vec![trusts(), Silent, Silent], Refused(SilentSentinels)),
+            (vec![trusts(), names(1, 4, Some(1)), Terse(server(2))], Refused(DoubtedPrimary)),
+        ] {
+            assert_eq!(verdict_on(&overdue, &answers, false), expected, "{answers:?}");
+        }
     }
 
     #[test]
