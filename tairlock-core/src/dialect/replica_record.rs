@@ -178,36 +178,42 @@ fn encode(record: &Record, now: u64) -> String {
         if each.is_empty() { NONE.to_owned() } else { each.join(",") }
     };
     let term = record.term.as_deref().unwrap_or(NONE);
-    let mut text =
-        format!("{} {term} {} {}", record.needed, list(&record.members), list(&record.laggards));
-    if let Some(Absence { lasted, unwatched, best, counters }) = record.absence {
-        let seen = u128::from(now).saturating_sub(unwatched.as_millis());
-        text += &format!(" {} {seen} {best}", lasted.as_millis());
-        text.extend(counters.map(|(syncs, accepted)| format!(" {syncs} {accepted}")));
-    }
-    text
+    let pair =
+        |it: Option<(u64, u64)>| it.map_or_else(|| NONE.to_owned(), |(a, b)| format!("{a},{b}"));
+    let Record { needed, members, laggards, departures, absence, .. } = record;
+    let text =
+        format!("{needed} {term} {} {} {}", list(members), list(laggards), pair(*departures));
+    let Some(Absence { lasted, unwatched, best, counters }) = *absence else { return text + " -" };
+    let seen = u128::from(now).saturating_sub(unwatched.as_millis());
+    format!("{text} {} {seen} {best} {}", lasted.as_millis(), pair(counters))
 }
 
 fn decode(text: &str, now: u64) -> Option<Record> {
-    let mut words = text.split(' ');
-    let needed = words.next()?.parse().ok()?;
-    let term = Some(words.next()?).filter(|it| *it != NONE).map(Box::from);
-    let mut list =
-        || Some(words.next()?.split(',').filter(|it| *it != NONE).map(address).collect());
-    let members = list()?;
-    let laggards = list()?;
-    let numbers: Vec<u64> = words.map_while(|it| it.parse().ok()).collect();
-    let absence = match numbers[..] {
-        // A clock that was set back tells nothing about the period, which then begins again.
-        [lasted, seen, best, ref counters @ ..] if seen <= now => Some(Absence {
-            lasted: Duration::from_millis(lasted),
-            unwatched: Duration::from_millis(now - seen),
-            best: best.try_into().ok()?,
-            counters: counters.first_chunk().map(|&[syncs, accepted]| (syncs, accepted)),
-        }),
-        _ => None,
+    let list = |word: &str| word.split(',').filter(|it| *it != NONE).map(address).collect();
+    let pair =
+        |word: &str| word.split_once(',').and_then(|(a, b)| a.parse().ok().zip(b.parse().ok()));
+    let words: Vec<_> = text.split(' ').collect();
+    let [needed, term, members, laggards, departures, ref period @ ..] = words[..] else {
+        return None;
     };
-    Some(Record { needed, term, members, laggards, absence })
+    let absence = || {
+        let [lasted, seen, best, counters, ..] = period else { return None };
+        Some(Absence {
+            lasted: Duration::from_millis(lasted.parse().ok()?),
+            // A clock that was set back tells nothing about the period, which then begins again.
+            unwatched: Duration::from_millis(now.checked_sub(seen.parse().ok()?)?),
+            best: best.parse().ok()?,
+            counters: pair(counters),
+        })
+    };
+    Some(Record {
+        needed: needed.parse().ok()?,
+        term: Some(term).filter(|it| *it != NONE).map(Box::from),
+        members: list(members),
+        laggards: list(laggards),
+        departures: pair(departures),
+        absence: absence(),
+    })
 }
 
 /// Parses `HOST:PORT`, in which an IPv6 address has no brackets.
@@ -256,10 +262,16 @@ mod tests {
         };
         let members = vec![Address::new("::1", 1), Address::new("h", 2)];
         let term = Some("a".into());
-        let record =
-            Record { needed: 2, term, members, laggards: Vec::new(), absence: Some(absence) };
+        let record = Record {
+            needed: 2,
+            term,
+            members,
+            laggards: Vec::new(),
+            departures: None,
+            absence: Some(absence),
+        };
         let text = encode(&record, 9_500);
-        assert_eq!(text, "2 a ::1:1,h:2 - 12000 9000 1 3 77");
+        assert_eq!(text, "2 a ::1:1,h:2 - - 12000 9000 1 3,77");
         assert_eq!(decode(&format!("{text} later=1"), 9_500), Some(record.clone()));
         assert_eq!(decode(&text, 8_999), Some(Record { absence: None, ..record }));
         assert_eq!(decode(&encode(&Record::default(), 0), 0), Some(Record::default()));

@@ -51,6 +51,14 @@ pub fn max_hold_or(lock: Lock, limit: Duration) -> Lock {
     lock.map_options(|options| options.max_hold_or(limit))
 }
 
+/// Lets renewals raise the TTL of `lock` as they raise the default, although it has been set.
+pub fn with_growing_ttl(lock: Lock) -> Lock {
+    lock.map_options(|options| tairlock_core::options::LockOptions {
+        has_default_ttl: true,
+        ..options
+    })
+}
+
 /// Returns the name of `lock`. A lock whose key or setter has failed has lost its name.
 #[must_use]
 pub fn name_of(lock: &Lock) -> Option<&'static str> {

@@ -4,4 +4,4 @@ local stored = redis.call('HMGET', KEYS[1], ARGV[1])[1] or ''
 if stored == ARGV[2] then redis.call('HSET', KEYS[1], ARGV[1], ARGV[3]) end
 -- This is also the write that a WAIT behind the script needs. A server that refuses writes still answers.
 redis.pcall('PEXPIRE', KEYS[1], '604800000')
-return {string.format('%.0f', now / 1000), stored}
+return {string.format('%.0f', math.floor(now / 1000)), stored}

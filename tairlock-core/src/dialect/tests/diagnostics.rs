@@ -85,7 +85,7 @@ fn replica_with_two_channels_counts_once() {
         let found = diagnosis(&[("INFO", bytes(&info))]);
         assert_eq!(found.facts.replicas.len(), count, "{lines:?}");
         let report = Examination::of_server("a:6379", found, None).report.to_string();
-        assert!(report.contains(&format!("TAIRLOCK_CONFIRM=degrading:{count}:")), "{report}");
+        assert!(report.contains(&format!("of the primary's {count} replicas")), "{report}");
     }
 }
 

@@ -1,8 +1,14 @@
 //! The default confirmation on an ordinary connection, by the rules of [`Solitude`](crate::proto::Solitude).
 
-use std::{sync::Weak, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
-use super::{endpoint::Endpoint, pool::Pool};
+use super::{
+    endpoint::Endpoint,
+    replica_keeper::{ReplicaKeeper, Waited},
+};
 use crate::{
     BackendError, BackendErrorKind, Confirm, dialect,
     driver::backend::{Call, Connection},
@@ -15,7 +21,7 @@ use crate::{
 /// turns out to have replicas, a confirming connection takes it over.
 pub(super) async fn execute(
     connection: &dyn Connection,
-    endpoint: &Endpoint,
+    endpoint: &Arc<Endpoint>,
     (op, confirmed): (&Op, &ConfirmedOp),
     call: Call,
     timeout: Duration,
@@ -37,7 +43,7 @@ pub(super) async fn execute(
     }
     if is_accepted || !ConfirmSequence::needs_acks(confirmed, &response) {
         if let Some(key) = confirmed.op.routing_key() {
-            replicas.automatic.on_write(endpoint, key, confirmed.confirm);
+            ReplicaKeeper::of(endpoint, confirmed.confirm).on_write(key, confirmed.confirm);
         }
         return Ok(response);
     }
@@ -59,7 +65,7 @@ pub(super) async fn execute(
 /// The refusal that every write would get. Other errors are left to the first call.
 pub(super) async fn start(
     connection: &dyn Connection,
-    endpoint: &Endpoint,
+    endpoint: &Arc<Endpoint>,
 ) -> Result<(), BackendError> {
     let timeout = endpoint.timeouts().response;
     match settle(connection, endpoint, &nothing(timeout), Call::default(), timeout).await {
@@ -76,7 +82,7 @@ fn nothing(timeout: Duration) -> Op {
 /// Finds out whether the server is alone. If it is not, returns the response to the confirmed `op`.
 async fn settle(
     connection: &dyn Connection,
-    endpoint: &Endpoint,
+    endpoint: &Arc<Endpoint>,
     op: &Op,
     call: Call,
     timeout: Duration,
@@ -93,7 +99,7 @@ async fn settle(
     }
     match pool {
         _ if replicas.state() == Replication::Alone => Ok(None),
-        Some(pool) => forward(&pool, op, call, timeout).await,
+        Some(pool) => forward(&*pool, op, call, timeout).await,
         None => {
             let text = format!(
                 "the server has a replica, and waiting for it would block {}",
@@ -108,7 +114,7 @@ async fn settle(
 
 /// Executes `op` on a confirming connection. Returns `None` if that finds the server unable to confirm.
 async fn forward(
-    pool: &Pool,
+    pool: &dyn Connection,
     op: &Op,
     call: Call,
     timeout: Duration,
@@ -124,8 +130,25 @@ async fn forward(
     }
 }
 
+/// As [`Solitude::on_unable`](crate::proto::Solitude::on_unable), for this `cause`. Returns whether
+/// writes are refused.
+pub(super) fn on_unable(
+    endpoint: &Endpoint,
+    cause: &str,
+    can_repair: bool,
+    listing: Option<&Listing>,
+) -> bool {
+    let replicas = &endpoint.replicas;
+    replicas.automatic.set().forget();
+    replicas.telemetry.needs(0);
+    if replicas.solitude().on_unable(can_repair, listing, endpoint.now()) {
+        replicas.telemetry.unprotected(&endpoint.address(), cause);
+    }
+    replicas.state() == Replication::Refused
+}
+
 /// Checks once more whether the server can confirm, because a proxy or an ACL may have changed.
-fn retry_in_background(endpoint: &Endpoint) {
+fn retry_in_background(endpoint: &Arc<Endpoint>) {
     let Some(pool) = endpoint.replicas.background_pool().and_then(Weak::upgrade) else { return };
     let timeout = endpoint.timeouts().response;
     let retry = async move {
@@ -135,21 +158,23 @@ fn retry_in_background(endpoint: &Endpoint) {
 }
 
 /// Reads the record. A client that cannot wait keeps none, and goes by the present list.
-async fn look(connection: &dyn Connection, endpoint: &Endpoint) -> Result<(), BackendError> {
+async fn look(connection: &dyn Connection, endpoint: &Arc<Endpoint>) -> Result<(), BackendError> {
     let replicas = &endpoint.replicas;
     if replicas.commands_pool().is_some() {
-        return replicas.automatic.update(endpoint, connection, None, None).await;
+        return ReplicaKeeper::of(endpoint, Confirm::AUTOMATIC)
+            .update(connection, Waited::default())
+            .await;
     }
     let listing = ask(connection, endpoint).await?;
     let cause = "the client has only a connection or a pool of your own, which WAIT would block";
-    replicas.on_unable(endpoint, cause, true, listing.as_ref());
+    on_unable(endpoint, cause, true, listing.as_ref());
     Ok(())
 }
 
 /// Asks for the replicas in a round trip of its own. Returns `None` if the server does not tell.
 pub(super) async fn ask(
     connection: &dyn Connection,
-    endpoint: &Endpoint,
+    endpoint: &Arc<Endpoint>,
 ) -> Result<Option<Listing>, BackendError> {
     let replicas = &endpoint.replicas;
     if !replicas.may_list() {

@@ -1,13 +1,11 @@
 //! [`ReplicaWait`]: one wait for acknowledgements, where fewer than all replicas may do.
 
-use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use super::{
     connection::{RedisConnection, Trailing},
-    replica_keeper::ReplicaKeeper,
+    replacement::ReplacementCheck,
+    replica_keeper::{ReplicaKeeper, Waited},
     replicas::{Replicas, SLICE},
     wait_pipeline::{Order, WaitPipeline, WaitReplies},
 };
@@ -36,7 +34,7 @@ pub(super) struct ReplicaWait<'a> {
     /// The key of one of the writes.
     key: Key,
     /// The record of the number, if a grace period applies.
-    keeper: Option<Arc<ReplicaKeeper>>,
+    keeper: Option<ReplicaKeeper<'a>>,
 }
 
 /// The end of a wait.
@@ -74,7 +72,8 @@ impl<'a> ReplicaWait<'a> {
     fn choose_keeper(&mut self) {
         let has_period =
             self.confirm.is_automatic() || self.deployment_witness() == Some(Witness::Period);
-        self.keeper = has_period.then(|| self.replicas.keeper(self.confirm));
+        self.keeper =
+            has_period.then(|| ReplicaKeeper::of(self.connection.endpoint(), self.confirm));
     }
 
     /// Returns the acknowledgements that a write needs unless a witness excuses a replica.
@@ -83,8 +82,8 @@ impl<'a> ReplicaWait<'a> {
     }
 
     /// Returns the keeper, unless a stated number stays as it is because the replicas are hidden.
-    fn keeper(&self) -> Option<&Arc<ReplicaKeeper>> {
-        let applies = |it: &&Arc<ReplicaKeeper>| it.set().listing().is_some();
+    fn keeper(&self) -> Option<&ReplicaKeeper<'a>> {
+        let applies = |it: &&ReplicaKeeper<'a>| it.set().listing().is_some();
         self.keeper.as_ref().filter(|it| self.confirm.is_automatic() || applies(it))
     }
 
@@ -133,7 +132,7 @@ impl<'a> ReplicaWait<'a> {
             return Ok(self.witness().unwrap_or(Witness::Absent(Shortfall::HiddenReplication)));
         };
         if self.witness().is_none() {
-            keeper.update(connection.endpoint(), connection, None, None).await?;
+            keeper.update(connection, Waited::default()).await?;
         }
         Ok(self.witness().unwrap_or(Witness::Absent(Shortfall::HiddenReplication)))
     }
@@ -142,9 +141,9 @@ impl<'a> ReplicaWait<'a> {
     ///
     /// A proxy may send a `WAIT` to the shard of the command before it.
     fn look(&self) -> Batch {
-        let is_due = |it: &&Arc<ReplicaKeeper>| it.set().is_due(self.connection.now());
+        let is_due = |it: &&ReplicaKeeper<'a>| it.set().is_due(self.connection.now());
         let keeper = self.keeper().filter(is_due).filter(|_| !self.connection.may_be_proxy());
-        keeper.map(|it| it.query(self.connection.endpoint())).unwrap_or_default()
+        keeper.map(ReplicaKeeper::query).unwrap_or_default()
     }
 
     /// Returns the acknowledgements to await first. Only a witness can have excused a replica.
@@ -192,7 +191,7 @@ impl<'a> ReplicaWait<'a> {
         self.replicas.hints.is_slow.store(false, Relaxed);
         let connected = len(&count.connected);
         let has_news =
-            |it: &Arc<ReplicaKeeper>| it.set().needs_look(Some(count.acked), connected, *sent_at);
+            |it: &ReplicaKeeper<'a>| it.set().needs_look(Some(count.acked), connected, *sent_at);
         // Otherwise: a write gets `NOSCRIPT`, the `WAIT` behind it has nothing to wait for, the write
         // is sent again with its script, and replicas that lack it have confirmed it.
         (*follows_all && !self.keeper().is_some_and(has_news)).then(|| self.conclude(count))
@@ -200,7 +199,7 @@ impl<'a> ReplicaWait<'a> {
 
     fn refresh(&self, replies: &WaitReplies<'_>, sent_at: Timestamp) {
         if let Some(keeper) = self.keeper().filter(|_| !replies.look.is_empty()) {
-            keeper.refresh(self.connection.endpoint(), replies.look, sent_at);
+            keeper.refresh(replies.look, sent_at);
         }
     }
 
@@ -239,7 +238,7 @@ impl<'a> ReplicaWait<'a> {
         let server = || endpoint.address();
         self.replicas.hints.has_missed.store(!is_enough, Relaxed);
         if let Some(keeper) = self.keeper() {
-            keeper.on_write(endpoint, &self.key, self.confirm);
+            keeper.on_write(&self.key, self.confirm);
         }
         if is_enough {
             let all = self.confirm.stated().map_or_else(|| self.all(), |_| self.confirm.required());
@@ -268,7 +267,8 @@ impl<'a> ReplicaWait<'a> {
     ) -> Result<Option<Count>, BackendError> {
         let connection = self.connection;
         let witness = self.find_witness(deadline).await?;
-        let until = connection.now() + self.confirm.effective_timeout();
+        let began = connection.now();
+        let until = began + self.confirm.effective_timeout();
         let left = || until.since(connection.now());
         let is_blind = matches!(witness, Witness::Absent(_));
         let awaited = self.guess(&witness);
@@ -293,7 +293,8 @@ impl<'a> ReplicaWait<'a> {
             *has_missed |= acked < pipeline.awaited;
             let is_last = left().is_zero() || (is_blind && acked < pipeline.awaited);
             self.refresh(&replies, sent_at);
-            let evidence = Evidence { awaited: pipeline.awaited, follows_write, is_last, sent_at };
+            let evidence =
+                Evidence { awaited: pipeline.awaited, follows_write, is_last, began, sent_at };
             self.record(&replies, evidence, deadline).await?;
             let may_excuse = pipeline.order != Order::WaitLast || acked >= self.all();
             let count = self.count(&pipeline.witness, &replies);
@@ -328,28 +329,35 @@ impl<'a> ReplicaWait<'a> {
     async fn record(
         &self,
         replies: &WaitReplies<'_>,
-        Evidence { awaited, follows_write, is_last, sent_at }: Evidence,
+        Evidence { awaited, follows_write, is_last, began, sent_at }: Evidence,
         deadline: Timestamp,
     ) -> Result<(), BackendError> {
         let connection = self.connection;
         let Some(keeper) = self.keeper().filter(|_| !connection.is_broken()) else { return Ok(()) };
         let connected = self.connected(replies).as_deref().map(len);
         let acked = replies.acked;
-        let (acked, needs_look) = {
-            let set = keeper.set();
+        let length = connection.now().since(began);
+        let needed = keeper.set().needed();
+        let misses_replica = keeper.set().misses_replica();
+        let is_evidence = if acked < needed {
             let lacks_link = connected.is_some_and(|it| acked >= it);
-            let has_waited = awaited >= set.needed() && (is_last || set.misses_replica());
-            let is_evidence =
-                if acked < set.needed() { lacks_link || has_waited } else { follows_write };
-            let acked = is_evidence.then_some(acked);
-            (acked, set.needs_look(acked, connected.unwrap_or_default(), sent_at))
+            lacks_link || (awaited >= needed && (is_last || misses_replica))
+        } else {
+            // Behind a proxy, an update waits for longer than any lock would.
+            let usual = Confirm::AUTOMATIC.effective_timeout();
+            let is_prolonged =
+                self.confirm.is_automatic() && self.confirm.effective_timeout() > usual;
+            follows_write && !(is_prolonged && length > usual)
         };
-        if needs_look {
-            let primary = Some((connection, deadline));
-            keeper.update(connection.endpoint(), connection, acked, primary).await?;
+        // The record was read before a `WAIT` that has succeeded, but a miss is news when it ends.
+        let as_of = if acked < needed { connection.now() } else { sent_at };
+        let acked = is_evidence.then_some(acked);
+        let office = ReplacementCheck { connection, deadline };
+        if keeper.set().needs_look(acked, connected.unwrap_or_default(), as_of) {
+            keeper.update(connection, Waited { acked, length, office: Some(&office) }).await?;
         }
         if connected.is_some() && !self.replicas.has_witness() && keeper.set().misses_replica() {
-            self.replicas.office.look_for_successor(connection, deadline).await?;
+            office.look_for_successor().await?;
         }
         Ok(())
     }
@@ -376,6 +384,8 @@ struct Evidence {
     follows_write: bool,
     /// Whether the replicas have had all of their time.
     is_last: bool,
+    /// The start of the whole wait, and of this `WAIT`.
+    began: Timestamp,
     sent_at: Timestamp,
 }
 

@@ -10,12 +10,9 @@ use std::time::Duration;
 pub use listing::{Counters, Link, Listing};
 pub use record::{Absence, Record};
 
+use self::record::MAX_GAP;
 use super::Address;
-use crate::{
-    Confirm,
-    error::shortfall::{Pause, Shortfall},
-    time::Timestamp,
-};
+use crate::{Confirm, error::shortfall::Shortfall, time::Timestamp};
 
 /// The time for which a client relies on what it has read about the replicas.
 pub const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -55,6 +52,8 @@ pub struct Look {
     pub stored: Option<Record>,
     /// The acknowledgements of the wait before it, if they are evidence.
     pub acked: Option<u32>,
+    /// The time for which that wait has lasted.
+    pub waited: Duration,
     /// Whether sentinels or other primaries can excuse a missing replica.
     pub has_witness: bool,
     /// Whether this client has seen the primary without any replica.
@@ -186,8 +185,17 @@ impl ReplicaSet {
             }
             (None, None) => Record { needed: look.acked?.max(self.stated), ..Record::default() },
         };
-        record.observe(listing, look.acked, look.has_witness);
-        let fallen = look.acked.and_then(|acked| record.fallen(self.period, listing, acked));
+        record.observe(listing, None, look.has_witness);
+        if let Some(listing) = listing {
+            let is_watched =
+                self.known.as_ref().is_some_and(|(at, _)| look.at.since(*at) <= MAX_GAP);
+            record.restore(self.stated, listing, is_watched);
+        }
+        record.observe(listing, look.acked.map(|it| (it, look.waited)), look.has_witness);
+        let mut fallen = look.acked.and_then(|acked| record.fallen(self.period, listing, acked));
+        if let Some((fallen, listing)) = fallen.as_mut().zip(listing) {
+            fallen.restore(self.stated, listing, true);
+        }
         let falls = fallen.is_some() || (self.known.is_some() && record.needed < self.needed);
         let is_overdue = record.absence.is_some_and(|it| it.lasted >= self.period);
         if falls {
@@ -216,7 +224,8 @@ impl ReplicaSet {
 
     /// Takes a `look` without counters if it changes nothing, and returns whether it has.
     pub fn refresh(&mut self, look: Look) -> bool {
-        let Some((_, known)) = self.known.as_ref().filter(|_| !self.misses_replica()) else {
+        let needs_counters = self.misses_replica() || self.needed < self.stated;
+        let Some((_, known)) = self.known.as_ref().filter(|_| !needs_counters) else {
             return false;
         };
         let mut record = known.clone();
@@ -257,12 +266,11 @@ impl ReplicaSet {
         let following = self.listing.iter().flat_map(Listing::following);
         let present: Vec<_> = following.take(self.acked as usize).collect();
         let missing = record.members.iter().filter(|it| !present.contains(it));
-        Shortfall::pause(Pause {
-            missing: missing.map(Address::to_string).collect(),
-            left: self.period.saturating_sub(lasted),
-            cause: self.obstacle.clone().unwrap_or(cause),
-            ttls: None,
-        })
+        let missing = missing.map(Address::to_string).collect();
+        self.obstacle
+            .as_ref()
+            .unwrap_or(&cause)
+            .in_pause(missing, self.period.saturating_sub(lasted))
     }
 
     /// Returns the count that may find more replicas than are needed, if no list shows them.

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::{Listing, count};
 use crate::proto::Address;
 
-/// The longest time between two misses that counts as watched.
-const MAX_GAP: Duration = Duration::from_secs(3);
+/// The longest time between two waits that counts as watched.
+pub(super) const MAX_GAP: Duration = Duration::from_secs(3);
 
 /// What all clients remember about the replicas of one primary.
 ///
@@ -23,6 +23,8 @@ pub struct Record {
     /// The replicas that were given up although they were connected. Their offsets rise too, so
     /// only an acknowledgement in time lets them count again. Otherwise the pauses would repeat.
     pub laggards: Vec<Address>,
+    /// The primary's `departures` and `accepted`, while the number is below a stated one.
+    pub departures: Option<(u64, u64)>,
     /// The running grace period.
     pub absence: Option<Absence>,
 }
@@ -57,29 +59,45 @@ impl Record {
         Self { needed, term: Some(listing.term.clone()), members, ..Self::default() }
     }
 
-    /// Takes the present `listing`, and the acknowledgements of a wait that has just ended.
+    /// Takes the present `listing`, and the acknowledgements and the length of a wait that has just ended.
     pub(super) fn observe(
         &mut self,
         listing: Option<&Listing>,
-        acked: Option<u32>,
+        wait: Option<(u32, Duration)>,
         has_witness: bool,
     ) {
         if let Some(listing) = listing {
             self.enter_term(listing, has_witness);
             self.rise_to(count(self.counted(listing.following())));
         }
-        if let Some(acked) = acked {
+        if let Some((acked, waited)) = wait {
             self.rise_to(acked);
-            self.absence = (acked < self.needed).then(|| self.missed(listing, acked));
+            self.absence = (acked < self.needed).then(|| self.missed(listing, acked, waited));
         }
         let Some(listing) = listing else { return };
-        if acked >= Some(count(listing.following())) {
+        if wait.map(|(acked, _)| acked) >= Some(count(listing.following())) {
             self.laggards.retain(|it| !listing.following().any(|other| other == it));
         }
         let mut present: Vec<_> = self.counted(listing.following()).cloned().collect();
         if count(present.iter()) >= self.needed {
             present.sort();
             self.members = present;
+        }
+    }
+
+    /// Returns to the `stated` number if a replica has come and gone although nothing `is_watched`.
+    ///
+    /// Otherwise: the number has fallen, the replica returns and is promoted between two calls, and
+    /// the old primary goes on alone. The default accepts that, so that a replica in a crash loop
+    /// causes one pause, and not one before each call of a quiet program.
+    pub(super) fn restore(&mut self, stated: u32, listing: &Listing, is_watched: bool) {
+        let Some(now) = listing.counters.map(|it| (it.departures, it.accepted)) else { return };
+        let is_same = self.departures.map(|last| last.0 == now.0 && last.1 <= now.1);
+        if is_same == Some(false) && !is_watched {
+            self.rise_to(stated);
+        }
+        if is_same != Some(true) || self.needed >= stated {
+            self.departures = (self.needed < stated).then_some(now);
         }
     }
 
@@ -95,7 +113,7 @@ impl Record {
         let members = following.by_ref().take(needed as usize).collect();
         let absence = (acked < needed).then(|| Absence { best: acked, ..Absence::default() });
         let laggards = following.collect();
-        Some(Self { needed, term: self.term.clone(), members, laggards, absence })
+        Some(Self { needed, term: self.term.clone(), members, laggards, departures: None, absence })
     }
 
     /// Returns those of the `connected` replicas that must acknowledge.
@@ -121,6 +139,7 @@ impl Record {
         }
         self.members.clear();
         self.laggards.clear();
+        self.departures = None;
         let best = count(listing.following());
         // A promoted replica that has never lost a replica of its own cannot have been replaced. A
         // replaced primary that restarts from its snapshot looks the same, so the time counts from
@@ -135,8 +154,8 @@ impl Record {
         });
     }
 
-    /// Returns the absence after one more wait that had only `acked` acknowledgements.
-    fn missed(&self, listing: Option<&Listing>, acked: u32) -> Absence {
+    /// Returns the absence after one more wait, which has `waited` in vain for more than `acked`.
+    fn missed(&self, listing: Option<&Listing>, acked: u32, waited: Duration) -> Absence {
         let present = listing.and_then(|it| it.counters).map(|it| (it.syncs, it.accepted));
         // Otherwise: a replica leaves, returns while nobody calls, and is promoted an hour later.
         let none_has_returned = |absence: &Absence| {
@@ -145,7 +164,9 @@ impl Record {
                 .zip(present)
                 .is_some_and(|(last, now)| last.0 == now.0 && last.1 <= now.1)
         };
-        let earlier = self.absence.filter(|it| it.unwatched <= MAX_GAP || none_has_returned(it));
+        let earlier = self
+            .absence
+            .filter(|it| it.unwatched <= MAX_GAP.saturating_add(waited) || none_has_returned(it));
         let earlier = earlier.unwrap_or_default();
         Absence {
             lasted: earlier.lasted.saturating_add(earlier.unwatched),

@@ -37,13 +37,21 @@ struct Client {
     set: ReplicaSet,
     check: Result<(), Shortfall>,
     has_witness: bool,
+    /// The length of each wait.
+    waited: Duration,
     /// The record of another client, which the next look finds.
     stored: Option<Record>,
 }
 
 impl Client {
     fn with(confirm: Confirm) -> Self {
-        Self { set: ReplicaSet::new(confirm), check: Ok(()), has_witness: false, stored: None }
+        Self {
+            set: ReplicaSet::new(confirm),
+            check: Ok(()),
+            has_witness: false,
+            waited: Duration::ZERO,
+            stored: None,
+        }
     }
 
     /// Returns a client that has seen the replicas at `ports`.
@@ -60,6 +68,7 @@ impl Client {
             listing: listing.cloned(),
             stored: self.stored.take(),
             acked,
+            waited: self.waited,
             has_witness: self.has_witness,
             was_alone: false,
         };
@@ -222,6 +231,22 @@ fn stated_number_and_period_are_parameters() {
     assert_eq!(client.look(0, Some(&primary(&[1], 1)), None), 2);
     assert_eq!(client.watch(1, Some(&primary(&[1], 1)), 1), Some(9));
     assert_eq!(client.look(10, Some(&primary(&[1, 2, 3], 3)), None), 3);
+}
+
+#[test]
+fn stated_number_returns_if_a_replica_has_come_and_gone_unseen() {
+    for (second, syncs, needed) in [(100, 1, 0), (100, 2, 1), (11, 2, 0)] {
+        let mut client = Client::with(Confirm::degrading_after(1, Duration::from_secs(8)));
+        assert_eq!(client.watch(1, Some(&primary(&[], 1)), 0), Some(9));
+        assert_eq!(client.look(second, Some(&primary(&[], syncs)), Some(0)), needed);
+    }
+}
+
+#[test]
+fn time_in_a_long_wait_is_watched() {
+    let mut client = Client { waited: Duration::from_secs(4), ..Client::of(&[1]) };
+    let falls_at = (5..999).step_by(5).find(|second| client.look(*second, None, Some(0)) == 0);
+    assert_eq!(falls_at, Some(5 + PERIOD));
 }
 
 #[test]

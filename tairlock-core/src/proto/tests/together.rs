@@ -94,8 +94,15 @@ fn lost_reply_is_resolved_by_each_lock_itself() {
 }
 
 #[test]
-fn confirmed_lock_is_attempted_by_itself() {
-    let mut machine = acquire(&request(10_000, 0).confirm(Confirm::replicas(1)), at(0));
-    assert!(!Together::default().add(&mut machine, at(0)));
-    assert!(matches!(machine.poll(at(0)), Step::Send { op: Op::Confirmed(_), .. }));
+fn locks_share_a_request_if_they_have_the_same_confirm() {
+    let one = Confirm::replicas(1);
+    let mut together = Together::default();
+    let are_added =
+        [("a", one), ("b", one.timeout(ms(300))), ("c", Confirm::none())].map(|(key, confirm)| {
+            let options = LockOptions { key: Key::new(key).unwrap(), ..request(10_000, 0) };
+            together.add(&mut acquire(&options.confirm(confirm), at(0)), at(0))
+        });
+    assert_eq!(are_added, [true, true, false]);
+    let Some((Op::Confirmed(batch), _)) = together.request() else { panic!("not confirmed") };
+    assert_eq!((batch.op.key_count(), batch.confirm), (2, one.timeout(ms(300))));
 }
