@@ -51,11 +51,36 @@ pub(crate) fn await_no_replica(primary: &Server) {
     });
 }
 
-/// Lets the grace period pass while no client looks.
+/// Changes each record that has a grace period by the Lua statement `change`, which sees the words
+/// of the record as `words`, and the server's time in milliseconds as `now`.
+fn change_periods(primary: &Server, change: &str) {
+    let script = format!(
+        "local time = redis.call('TIME')
+        local now = time[1] * 1000 + math.floor(time[2] / 1000)
+        local LASTED, SEEN, COUNTERS = 6, 7, 9
+        for _, field in ipairs(redis.call('HKEYS', KEYS[1])) do
+            local words = {{}}
+            for word in redis.call('HGET', KEYS[1], field):gmatch('%S+') do
+                table.insert(words, word)
+            end
+            if field:find('^needed') and words[COUNTERS] then
+                {change}
+                words[SEEN] = string.format('%.0f', words[SEEN])
+                redis.call('HSET', KEYS[1], field, table.concat(words, ' '))
+            end
+        end"
+    );
+    cmd("EVAL").arg(script).arg(1).arg(RECORD).exec(&mut primary.cli()).expect("a record");
+}
+
+/// Lets a running grace period pass while no client looks.
 pub(crate) fn pass_grace_period(primary: &Server) {
-    for field in ["since", "seen"] {
-        send(primary, &format!("HINCRBY {RECORD} {field} -600000000"));
-    }
+    change_periods(primary, "words[SEEN] = words[SEEN] - 600000");
+}
+
+/// Lets a running grace period end at this very moment, as if clients had watched all of it.
+pub(crate) fn end_grace_period(primary: &Server) {
+    change_periods(primary, "words[LASTED], words[SEEN] = 600000, now");
 }
 
 pub(crate) fn grant(client: &dyn TestClient, key: &str) {

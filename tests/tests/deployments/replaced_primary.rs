@@ -10,7 +10,7 @@ use tairlock_tests::{
 };
 
 use crate::{
-    degrading::{CONFIRM, await_no_replica, grant, pass_grace_period, refusal},
+    degrading::{CONFIRM, await_no_replica, end_grace_period, grant, pass_grace_period, refusal},
     for_either_driver, patient, push, take,
     troubles::{Relayed, value},
 };
@@ -87,14 +87,6 @@ fn wait_across_the_end_of_the_period_moves(driver: &dyn Driver) {
     });
     pay(&*client, b"first");
     assert_survived(driver, &it);
-}
-
-/// Lets the period end at this very moment, and so after the last probe.
-fn end_grace_period(primary: &Server) {
-    let script = "local now = redis.call('TIME') \
-        redis.call('HSET', KEYS[1], 'since', string.format('%d%06d', now[1] - 600, now[2]))";
-    let mut end = redis::cmd("EVAL");
-    end.arg(script).arg(1).arg("tairlock:replicas").exec(&mut primary.cli()).expect("a record");
 }
 
 fn client_that_was_idle_for_the_period_moves(driver: &dyn Driver) {
