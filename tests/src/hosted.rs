@@ -16,8 +16,8 @@ pub struct Hosted {
     further_proxies: Mutex<Vec<Proxy>>,
     profile: Profile,
     primary: Server,
-    /// A replica, and its slow link to the primary.
-    _replica: Option<(Server, Proxy)>,
+    /// A replica, and its link to the primary.
+    replica: Option<(Server, Proxy)>,
 }
 
 impl Hosted {
@@ -29,7 +29,7 @@ impl Hosted {
     pub fn start(server: Builder, profile: Profile) -> Self {
         let primary = started(server);
         let proxy = Proxy::standing_in(primary.addr(), profile).expect("a proxy");
-        Self { proxy, further_proxies: Mutex::default(), profile, primary, _replica: None }
+        Self { proxy, further_proxies: Mutex::default(), profile, primary, replica: None }
     }
 
     /// Starts the TairString module behind Tair's proxy.
@@ -44,25 +44,36 @@ impl Hosted {
     /// If a server or a proxy does not start.
     #[must_use]
     pub fn tair_splitting() -> Self {
+        let hosted = Self::replicated(|replica| Profile::TairSplitting(replica.addr()));
+        hosted.link().delay(REPLICA_LAG);
+        hosted
+    }
+
+    /// Starts the TairString module with a replica, behind the `profile` for that replica.
+    ///
+    /// # Panics
+    /// If a server or a proxy does not start.
+    #[must_use]
+    pub fn replicated(profile: impl FnOnce(&Server) -> Profile) -> Self {
         let primary = started(tair(Server::redis7()));
         let link = Proxy::start(primary.addr()).expect("a proxy");
         let replica =
             tair(Server::redis7()).config(["replicaof", "127.0.0.1", &link.port().to_string()]);
         let replica = started(replica);
-        let mut cli = replica.cli();
+        let mut cli = primary.cli();
         wait_until("a replica in sync", || {
-            let info = redis::cmd("INFO").arg("replication").query::<String>(&mut cli);
-            info.is_ok_and(|info| info.contains("master_link_status:up"))
+            let mut write = redis::pipe();
+            write.set("in sync", 1).ignore().del("in sync").ignore().cmd("WAIT").arg(1).arg(100);
+            write.query(&mut cli).is_ok_and(|(acked,): (u32,)| acked == 1)
         });
-        link.delay(REPLICA_LAG);
-        let profile = Profile::TairSplitting(replica.addr());
+        let profile = profile(&replica);
         let proxy = Proxy::standing_in(primary.addr(), profile).expect("a proxy");
         Self {
             proxy,
             further_proxies: Mutex::default(),
             profile,
             primary,
-            _replica: Some((replica, link)),
+            replica: Some((replica, link)),
         }
     }
 
@@ -89,6 +100,15 @@ impl Hosted {
     #[must_use]
     pub fn proxy(&self) -> &Proxy {
         &self.proxy
+    }
+
+    /// The link by which the replica follows.
+    ///
+    /// # Panics
+    /// If there is no replica.
+    #[must_use]
+    pub fn link(&self) -> &Proxy {
+        &self.replica.as_ref().expect("a replica").1
     }
 
     /// The server behind the proxy.

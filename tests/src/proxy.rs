@@ -26,7 +26,7 @@ use self::link::Link;
 pub use self::profile::Profile;
 use self::profile::StandIn;
 pub use self::record::Command;
-use self::record::Record;
+use self::record::{Record, Trip};
 pub use self::script_check::{BrokenRule, broken_rule};
 
 /// The proxy; its connections end with it.
@@ -138,6 +138,9 @@ impl Proxy {
     // What was sent.
 
     /// All commands received since the start or the last [`clear`](Self::clear), in order.
+    ///
+    /// An `INFO replication` that has joined a pipeline after the opening is left out, because it
+    /// depends on the time. [`count`](Self::count) and faults see it if they name it.
     #[must_use]
     pub fn commands(&self) -> Vec<Command> {
         self.shared.lock().record.commands.clone()
@@ -174,7 +177,7 @@ impl Proxy {
         state.record = Record::default();
         // What is still unanswered belongs to what was forgotten.
         for link in state.links.values_mut() {
-            link.in_trip = false;
+            link.trip = Trip::Nothing;
         }
     }
 

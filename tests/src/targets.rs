@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tairlock::Confirm;
+
 use crate::{
     conformance::Capability::{self, ClusterSlots, PlainReadsOfPrimary, Tracking},
     hosted::Hosted,
@@ -36,7 +38,11 @@ pub fn test_servers() -> Vec<(&'static str, TestServer)> {
         ("cluster of redis 7.0", TestServer::cluster(Server::redis7, Resp2)),
         ("cluster of valkey 9.1 resp3", TestServer::cluster(Server::valkey9, Resp3)),
         ("cluster of redis 7.0 tairstring", TestServer::cluster(|| tair(Server::redis7()), Resp2)),
-        ("redis 7.0 and a replica that confirms", TestServer::confirmed(Server::redis7, Resp2)),
+        ("redis 7.0 and a replica", TestServer::replicated(Server::redis7, Resp2)),
+        (
+            "valkey 9.1 and a stated replica",
+            TestServer::replicated(Server::valkey9, Resp2).stating(Confirm::replicas(1)),
+        ),
         ("quorum of redis 7.0", TestServer::quorum(Server::redis7, Resp2)),
         ("quorum of valkey 9.1 resp3", TestServer::quorum(Server::valkey9, Resp3)),
         ("sentinels of redis 7.0", TestServer::sentinels(Server::redis7, Resp2)),
@@ -49,7 +55,7 @@ pub fn test_servers() -> Vec<(&'static str, TestServer)> {
 pub fn distant_servers(round_trip: Duration) -> [(String, TestServer); 3] {
     [
         ("cluster", TestServer::cluster(Server::redis7, Resp2)),
-        ("replica that confirms", TestServer::confirmed(Server::redis7, Resp2)),
+        ("replica", TestServer::replicated(Server::redis7, Resp2)),
         ("quorum", TestServer::quorum(Server::redis7, Resp2)),
     ]
     .map(|(name, server)| (format!("at {round_trip:?}: {name}"), server.at_distance(round_trip)))
@@ -78,7 +84,11 @@ pub fn hosted_servers() -> Vec<HostedTarget> {
     };
     let serverless = || Hosted::start(Server::valkey9(), Profile::Serverless);
     let integer_time = || Hosted::start(Server::redis7(), Profile::IntegerTime);
+    let hidden = || Hosted::replicated(|_| Profile::TairStandard);
+    let echo = || Hosted::replicated(|_| Profile::TairEcho);
     vec![
+        stand_in("hosted: hidden replica", hidden, "tokio", &[]),
+        stand_in("hosted: echo of wait", echo, "blocking", &[Tracking]),
         stand_in("hosted: tair proxy", Hosted::tair, "tokio", &[Tracking]),
         stand_in(
             "hosted: tair splitting",

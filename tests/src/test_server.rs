@@ -36,6 +36,8 @@ pub struct LazyServers {
     protocol: Protocol,
     /// The time that proxies add to each reply for clients.
     round_trip: Duration,
+    /// The confirmation that clients state, in place of the default.
+    confirm: Option<Confirm>,
     started: OnceLock<Started>,
 }
 
@@ -129,9 +131,9 @@ impl TestServer {
         Self::lazy(DeploymentKind::Sentinels, start, protocol)
     }
 
-    /// A primary whose replica confirms each grant and each renewal.
+    /// A primary and its replica behind one address.
     #[must_use]
-    pub fn confirmed(start: fn() -> Builder, protocol: Protocol) -> Self {
+    pub fn replicated(start: fn() -> Builder, protocol: Protocol) -> Self {
         Self::lazy(DeploymentKind::Replicated, start, protocol)
     }
 
@@ -162,6 +164,15 @@ impl TestServer {
         self
     }
 
+    /// The same real server, whose clients state `confirm`.
+    #[must_use]
+    pub fn stating(mut self, confirm: Confirm) -> Self {
+        if let Self::Real(real) = &mut self {
+            real.confirm = Some(confirm);
+        }
+        self
+    }
+
     /// The time that is added to each reply for its clients.
     #[must_use]
     pub fn round_trip(&self) -> Duration {
@@ -178,21 +189,26 @@ impl TestServer {
         matches!(self, Self::Real(real) if matches!(real.kind, DeploymentKind::Quorum))
     }
 
-    /// The confirmation of its locks.
+    /// The confirmation that its clients state.
     #[must_use]
     pub fn confirm(&self) -> Option<Confirm> {
-        let confirmed =
-            matches!(self, Self::Real(real) if matches!(real.kind, DeploymentKind::Replicated));
-        if let Self::Own(own) = self {
-            own.config.confirm
-        } else {
-            confirmed.then(|| Confirm::replicas(1))
+        match self {
+            Self::Memory(_) => None,
+            Self::Real(real) => real.confirm,
+            Self::Own(own) => own.config.confirm,
         }
     }
 
     fn lazy(kind: DeploymentKind, start: fn() -> Builder, protocol: Protocol) -> Self {
         let (round_trip, started) = (Duration::ZERO, OnceLock::new());
-        Self::Real(Box::new(LazyServers { start, kind, protocol, round_trip, started }))
+        Self::Real(Box::new(LazyServers {
+            start,
+            kind,
+            protocol,
+            round_trip,
+            confirm: None,
+            started,
+        }))
     }
 
     /// Returns the endpoint for clients.

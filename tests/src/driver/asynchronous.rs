@@ -57,8 +57,8 @@ pub(super) fn client<E: Executor>(
     if let Some(confirm) = config.confirm {
         builder = builder.confirm(confirm);
     }
-    if config.confirms_writes {
-        builder = builder.confirm_writes(true);
+    if !config.confirms_writes {
+        builder = builder.confirm_writes(false);
     }
     builder = match config.endpoint().unwrap_or_else(|| Endpoint::Store(Default::default())) {
         Endpoint::Store(store) => builder.in_memory_with(store),

@@ -123,7 +123,7 @@ pub trait Driver: Send + Sync {
 }
 
 /// The configuration of a client.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Config {
     /// The prefix of every key.
     pub prefix: Vec<u8>,
@@ -145,7 +145,7 @@ pub struct Config {
     pub command_set: CommandSet,
     /// The confirmation of its locks.
     pub confirm: Option<Confirm>,
-    /// Whether that covers the writes of values too.
+    /// Whether that covers the writes of values too, as it does by default.
     pub confirms_writes: bool,
     /// The retention of its fences, if not the default.
     pub fence_retention: Option<Duration>,
@@ -155,6 +155,28 @@ pub struct Config {
     pub password_lifetime: Option<Duration>,
     /// The port to connect to, for each one that servers announce.
     pub ports: Option<HashMap<u16, u16>>,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            prefix: Vec::new(),
+            label: None,
+            url: None,
+            endpoint: None,
+            response: None,
+            connect: None,
+            is_lazy: false,
+            polls: false,
+            command_set: CommandSet::default(),
+            confirm: None,
+            confirms_writes: true,
+            fence_retention: None,
+            password_file: None,
+            password_lifetime: None,
+            ports: None,
+        }
+    }
 }
 
 impl Config {

@@ -15,10 +15,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tairlock::{BackendErrorKind, Key};
+use tairlock::{BackendErrorKind, Confirm, Key};
 use tairlock_core::{
     client::url_options::UrlOptions,
-    dialect::{Command, Reply, ping},
+    dialect::{Command, RecordPlace, Reply, ping},
     driver::redis::{
         deployment::{Deployment, Environment},
         reply,
@@ -52,6 +52,8 @@ pub struct OwnServer {
     nodes: Mutex<Nodes>,
     /// The keys that may exist, without the prefix.
     keys: Mutex<BTreeSet<Vec<u8>>>,
+    /// The whole prefixes of the clients, each of which may have a record of the replicas.
+    prefixes: Mutex<BTreeSet<Vec<u8>>>,
 }
 
 impl OwnServer {
@@ -75,7 +77,7 @@ impl OwnServer {
             prefix: prefix.clone().into(),
             command_set: environment.command_set.unwrap_or_default(),
             confirm: environment.confirm,
-            confirms_writes: environment.confirm_writes.unwrap_or_default(),
+            confirms_writes: environment.confirm_writes.unwrap_or(true),
             connect: Some(LONG_TIMEOUT),
             response: Some(LONG_TIMEOUT),
             ..Config::at(Endpoint::Parsed(deployment.clone().into()))
@@ -91,7 +93,8 @@ impl OwnServer {
         nodes.send(prefix.as_bytes(), &ping())?;
         let round_trip = began.elapsed();
         let nodes = Mutex::new(nodes);
-        Ok(Self { prefix, round_trip, config, deployment, nodes, keys: Mutex::default() })
+        let prefixes = Mutex::new(BTreeSet::from([config.prefix.clone()]));
+        Ok(Self { prefix, round_trip, config, deployment, nodes, keys: Mutex::default(), prefixes })
     }
 
     /// Describes the kind of deployment and the settings, without an address.
@@ -110,8 +113,7 @@ impl OwnServer {
 
     /// Returns `config` with the service's settings, and behind the prefix of this run.
     pub(crate) fn configure(&self, config: &Config) -> Config {
-        // `Confirm::degrading` keeps its history there.
-        self.record(&[&config.prefix[..], b"tairlock:replicas"].concat());
+        lock_ignoring_poison(&self.prefixes).insert(self.stored(&config.prefix));
         Config {
             prefix: self.stored(&config.prefix),
             command_set: self.config.command_set,
@@ -132,7 +134,8 @@ impl OwnServer {
         }
     }
 
-    /// Deletes the recorded keys that contain `name`, and their companion keys.
+    /// Deletes the recorded keys that contain `name`, and their companion keys. An empty `name`
+    /// includes the records of the replicas, which all cases share.
     ///
     /// # Errors
     /// If the server fails to delete one.
@@ -142,16 +145,35 @@ impl OwnServer {
             let lock = Key::new(self.stored(key))?;
             let all =
                 [Key::clone, fence_key, queue_key, waiters_key, claim_key].map(|of| of(&lock));
-            let batch = all.map(|it| in_script("DEL", lock.as_bytes(), it.as_bytes(), &[])).into();
-            for value in lock_ignoring_poison(&self.nodes).send(lock.as_bytes(), &batch)? {
-                // What the user may not delete, it could not write either.
-                if let Reply::Error(error) = reply(value)
-                    && error.kind() != BackendErrorKind::Permission
-                {
-                    return Err(error.into());
-                }
-            }
+            self.delete(lock.as_bytes(), &all.each_ref().map(Key::as_bytes))?;
             lock_ignoring_poison(&self.keys).remove(key);
+        }
+        if name.is_empty() { self.delete_replica_records() } else { Ok(()) }
+    }
+
+    fn delete_replica_records(&self) -> Result<()> {
+        let slots = lock_ignoring_poison(&self.nodes).first_slots();
+        let prefixes = lock_ignoring_poison(&self.prefixes).clone();
+        for prefix in &prefixes {
+            for slot in slots.iter().copied().map(Some).chain([None]) {
+                let read = RecordPlace::new(prefix, slot, Confirm::none()).read();
+                let key = read.args().nth(3).expect("the key of the script");
+                self.delete(key, &[key])?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes `keys` on the primary of `lock`.
+    fn delete(&self, lock: &[u8], keys: &[&[u8]]) -> Result<()> {
+        let batch = keys.iter().map(|key| in_script("DEL", lock, key, &[])).collect();
+        for value in lock_ignoring_poison(&self.nodes).send(lock, &batch)? {
+            // What the user may not delete, it could not write either.
+            if let Reply::Error(error) = reply(value)
+                && error.kind() != BackendErrorKind::Permission
+            {
+                return Err(error.into());
+            }
         }
         Ok(())
     }

@@ -63,6 +63,11 @@ impl Nodes {
         self.send_to(&self.primary_of(key)?, batch)
     }
 
+    /// Returns the first slot of each range of a cluster.
+    pub(super) fn first_slots(&self) -> Vec<u16> {
+        self.ranges.iter().map(|range| range.first).collect()
+    }
+
     /// Closes all connections. The next batch opens a new one.
     pub(super) fn close(&mut self) {
         self.open.clear();

@@ -71,9 +71,11 @@ impl Faults {
         self.always.retain(|(known, _)| !known.eq_ignore_ascii_case(words));
     }
 
-    /// Returns the fault for this command; a fault set by `once` is consumed.
-    pub(super) fn take_for(&mut self, command: &[Vec<u8>]) -> Option<Fault> {
-        if let Some(nth) = self.once.iter().position(|(words, _)| begins_with(command, words)) {
+    /// Returns the fault for this command; a fault set by `once` is consumed. A command that
+    /// `is_routine` consumes only one that names it.
+    pub(super) fn take_for(&mut self, command: &[Vec<u8>], is_routine: bool) -> Option<Fault> {
+        let meets = |words: &str| begins_with(command, words) && !(is_routine && words.is_empty());
+        if let Some(nth) = self.once.iter().position(|(words, _)| meets(words)) {
             return Some(self.once.remove(nth).1);
         }
         if let Some((limit, fault)) = &self.oversized
@@ -100,13 +102,13 @@ mod tests {
         faults.always("SET", Fault::Unknown);
         faults.once("set", Fault::Swallow);
         let set = words(&["SET", "k", "v"]);
-        assert_eq!(faults.take_for(&words(&["GET", "k"])), None);
-        assert_eq!(faults.take_for(&set), Some(Fault::Swallow));
-        assert_eq!(faults.take_for(&set), Some(Fault::Unknown));
+        assert_eq!(faults.take_for(&words(&["GET", "k"]), false), None);
+        assert_eq!(faults.take_for(&set, false), Some(Fault::Swallow));
+        assert_eq!(faults.take_for(&set, false), Some(Fault::Unknown));
         faults.always("Set", Fault::LoseRequest);
-        assert_eq!(faults.take_for(&set), Some(Fault::LoseRequest));
+        assert_eq!(faults.take_for(&set, false), Some(Fault::LoseRequest));
         faults.allow("SET");
-        assert_eq!(faults.take_for(&set), None);
+        assert_eq!(faults.take_for(&set, false), None);
     }
 
     #[test]

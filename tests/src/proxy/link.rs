@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::faults::Fault;
 use super::profile::Treatment;
-use super::record::Command;
+use super::record::{Command, Trip, is_routine};
 use super::replies::Replies;
 use super::{Shared, State};
 use crate::resp::{self, Malformed};
@@ -19,8 +19,7 @@ pub(super) struct Link {
     pub(super) client: TcpStream,
     server: TcpStream,
     pub(super) replies: Replies,
-    /// A command was received since the last reply was passed on.
-    pub(super) in_trip: bool,
+    pub(super) trip: Trip,
     /// A reply has left the queue and is on its way to the client.
     sending: bool,
     closed: bool,
@@ -68,7 +67,7 @@ pub(super) fn open(shared: &Arc<Shared>, client: TcpStream) {
         client,
         server,
         replies: Replies::default(),
-        in_trip: false,
+        trip: Trip::Nothing,
         sending: false,
         closed: false,
     };
@@ -132,11 +131,10 @@ fn take_commands(
             forward.extend(bytes);
             break;
         }
-        if !link.in_trip {
-            link.in_trip = true;
-            record.round_trips += 1;
-        }
-        let mut fault = faults.take_for(&words);
+        let is_routine = is_routine(&words, link.trip);
+        record.round_trips += usize::from(link.trip == Trip::Nothing);
+        link.trip = link.trip.with(&words);
+        let mut fault = faults.take_for(&words, is_routine);
         match stand_in.as_mut().map(|stand_in| stand_in.treat(&words)) {
             Some(Treatment::Rewrite(rewritten)) => bytes = rewritten,
             Some(Treatment::Answer(answer)) if fault != Some(Fault::LoseRequest) => {
@@ -154,7 +152,8 @@ fn take_commands(
         if forwarded {
             forward.extend_from_slice(&bytes);
         }
-        record.commands.push(Command {
+        let list = if is_routine { &mut record.routine } else { &mut record.commands };
+        list.push(Command {
             connection: id,
             round_trip: record.round_trips,
             words,
@@ -217,7 +216,7 @@ fn send_replies(shared: &Shared, id: usize, mut client: TcpStream) {
                     continue;
                 };
                 // Before the bytes go: what the client sends when it has them is another trip.
-                link.in_trip = false;
+                link.trip = Trip::Nothing;
                 link.sending = true;
                 drop(state);
                 let sent = client.write_all(&outgoing.bytes);

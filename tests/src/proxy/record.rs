@@ -75,15 +75,41 @@ pub(super) fn begins_with(command: &[Vec<u8>], words: &str) -> bool {
         .all(|word| rest.next().is_some_and(|next| next.eq_ignore_ascii_case(word.as_bytes())))
 }
 
+/// Returns whether `command` is the question for replicas that joins a pipeline once a second.
+/// Which pipeline that is depends on the speed of the machine.
+pub(super) fn is_routine(command: &[Vec<u8>], trip: Trip) -> bool {
+    trip == Trip::Work && begins_with(command, "INFO replication")
+}
+
+/// What a connection has received since the last reply was passed on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trip {
+    Nothing,
+    /// The probes of an opening.
+    Probes,
+    Work,
+}
+
+impl Trip {
+    pub(super) fn with(self, command: &[Vec<u8>]) -> Self {
+        let is_probe = begins_with(command, "SET")
+            && command.get(1).is_some_and(|key| text(key).contains("tairlock:probe:"));
+        if is_probe || self == Self::Probes { Self::Probes } else { Self::Work }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Record {
     pub(super) commands: Vec<Command>,
+    /// The commands for which [`is_routine`] holds.
+    pub(super) routine: Vec<Command>,
     pub(super) round_trips: usize,
 }
 
 impl Record {
     pub(super) fn count(&self, words: &str) -> usize {
-        self.commands.iter().filter(|command| command.is(words)).count()
+        let routine = self.routine.iter().filter(|_| !words.is_empty());
+        self.commands.iter().chain(routine).filter(|command| command.is(words)).count()
     }
 }
 

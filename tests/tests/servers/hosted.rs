@@ -83,7 +83,7 @@ fn composed_scripts(dialect: &Path) -> Vec<Vec<String>> {
 }
 
 /// The proxy allows publishing in no form, so each script that sends hints has a twin without them. It gets no
-/// coalesced call, and is not asked for the history of its replicas.
+/// coalesced call.
 #[test]
 fn scripts_without_hints_pass_tairs_check() {
     let dialect = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tairlock-core/src/dialect");
@@ -94,8 +94,7 @@ fn scripts_without_hints_pass_tairs_check() {
         let broken = broken_rule(&source);
         assert_eq!(
             broken.is_some(),
-            files.iter().any(|file| ["hints.lua", "replica_history.lua"].contains(&&**file)
-                || file.ends_with("_coalesced.lua")),
+            files.iter().any(|file| file == "hints.lua" || file.ends_with("_coalesced.lua")),
             "{files:?}: {broken:?}"
         );
     }
