@@ -43,6 +43,11 @@ impl Peer {
         matches!(self, Self::Server(id) if !id.has_term())
     }
 
+    /// Returns whether both are known to be the same process.
+    pub(super) fn is_same_server(&self, other: &Self) -> bool {
+        matches!((self, other), (Self::Server(one), Self::Server(other)) if !one.is_other_than(other))
+    }
+
     /// Checks that this is still the peer. `reply` is that to a [`ServerId::query_process`] behind a confirmation.
     pub(super) fn check(&self, reply: Option<&Reply>) -> Result<(), BackendError> {
         let cause = match (self, ServerId::parse(reply)) {

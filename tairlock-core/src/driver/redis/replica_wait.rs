@@ -4,7 +4,7 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use super::{
     connection::{RedisConnection, Trailing},
-    replacement::ReplacementCheck,
+    replacement::{ReplacementCheck, check_number_applies},
     replica_keeper::{ReplicaKeeper, Waited},
     replicas::{Replicas, SLICE},
     wait_pipeline::{Order, WaitPipeline, WaitReplies},
@@ -177,7 +177,7 @@ impl<'a> ReplicaWait<'a> {
         EarlyWait { pipeline, sent_at }: &EarlyWait,
         Trailing { replies, follows_all }: &Trailing,
         has_missed: &mut bool,
-    ) -> Option<Response> {
+    ) -> Option<Result<Response, BackendError>> {
         let replies = pipeline.parse(replies);
         let count = replies.as_ref().and_then(|it| {
             self.refresh(it, *sent_at);
@@ -231,8 +231,11 @@ impl<'a> ReplicaWait<'a> {
     }
 
     /// Reports the end of a wait, and returns its response.
-    pub(super) fn conclude(&self, count: Count) -> Response {
+    pub(super) fn conclude(&self, count: Count) -> Result<Response, BackendError> {
         let is_enough = count.is_enough();
+        if is_enough && self.keeper.is_some() {
+            check_number_applies(self.connection)?;
+        }
         let Count { acked, required, mut cause, expected, .. } = count;
         let endpoint = self.connection.endpoint();
         let server = || endpoint.address();
@@ -243,13 +246,13 @@ impl<'a> ReplicaWait<'a> {
         if is_enough {
             let all = self.confirm.stated().map_or_else(|| self.all(), |_| self.confirm.required());
             self.replicas.telemetry.confirmed(server, acked, all.min(expected.unwrap_or(u32::MAX)));
-            return Response::Replicated;
+            return Ok(Response::Replicated);
         }
         if let Some(keeper) = self.keeper() {
             cause = keeper.set().explain(cause, endpoint.now());
         }
         self.replicas.telemetry.refused(server, &cause);
-        Response::NotReplicated { acked, required, may_remain: false, cause }
+        Ok(Response::NotReplicated { acked, required, may_remain: false, cause })
     }
 
     /// Waits for the replicas. With all of them present, that takes one round trip. Sets
