@@ -26,9 +26,9 @@ impl Books {
         let Settings { url, prefix, log, times, .. } = settings;
         macro_rules! build {
             ($builder:expr) => {{
-                let mut builder = $builder.url(url).prefix(prefix).confirm(settings.confirm());
-                if confirms_writes {
-                    builder = builder.confirm_writes(true);
+                let mut builder = $builder.url(url).prefix(prefix);
+                if let Some(confirm) = settings.confirm() {
+                    builder = builder.confirm(confirm).confirm_writes(confirms_writes);
                 }
                 if let Some(limit) = times.connect {
                     builder = builder.connect_timeout(limit);
@@ -40,7 +40,7 @@ impl Books {
             client: build!(Client::builder()),
             blocking: build!(tairlock_sync::Client::builder()),
             log: Log::open(log),
-            ttl: times.ttl,
+            ttl: times.ttl.unwrap_or(Duration::from_secs(10)),
             timeout: times.wait.unwrap_or(Duration::from_secs(5)),
         }
     }

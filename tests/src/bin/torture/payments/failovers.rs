@@ -1,4 +1,4 @@
-//! `--failovers`: services with several forms of `confirm` go through the same fault of a deployment.
+//! `--failovers`: services with and without `confirm` go through the same fault of a deployment.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -17,7 +17,7 @@ use super::{
         Fault, Outcome, Servers, TAG, cluster::InCluster, endpoint::BehindEndpoint,
         sentinels::UnderSentinels,
     },
-    settings::{Mishaps, Settings, Times},
+    settings::{DEFAULT, Mishaps, Settings, Times},
     traffic::Traffic,
 };
 use crate::{
@@ -25,13 +25,16 @@ use crate::{
     round::history_folder,
 };
 
-/// With the recommended TTL, a running payment outlasts a failover. Most faults begin in the bank's delay.
+/// With this TTL, a running payment outlasts a failover. Most faults begin in the bank's delay.
 const TIMES: Times = Times {
-    ttl: Duration::from_secs(30),
+    ttl: Some(Duration::from_secs(30)),
     wait: Some(Duration::from_secs(15)),
     connect: None,
     bank_delay: Duration::from_millis(250),
 };
+
+/// The service with the default sets no option either.
+const DEFAULT_TIMES: Times = Times { ttl: None, wait: None, ..TIMES };
 
 /// The TTL with `--duplicates`. No lock expires during a round, so only a release can free it.
 const LONG_TTL: Duration = Duration::from_secs(130);
@@ -39,8 +42,8 @@ const LONG_TTL: Duration = Duration::from_secs(130);
 struct Deployment {
     name: &'static str,
     start: fn(Kind, Fault) -> Outcome<Box<dyn Servers>>,
-    /// The last form must lose nothing. The others are controls: they show how soon any client can
-    /// go on, and that the faults can double a payment.
+    /// The first form is the control: it shows how soon any client can go on, and that the faults
+    /// can double a payment. The others must lose nothing.
     forms: &'static [&'static str],
     /// The faults that it has besides [`FAULTS`].
     more_faults: &'static [(&'static str, Fault)],
@@ -50,7 +53,7 @@ const DEPLOYMENTS: [Deployment; 3] = [
     Deployment {
         name: "sentinels",
         start: UnderSentinels::start,
-        forms: &["none", "1", "connected-of:2"],
+        forms: &["none", "connected-of:2", DEFAULT],
         more_faults: &[(
             "partition, clients with the old primary",
             Fault::Partition { clients_reach_both: false },
@@ -59,13 +62,13 @@ const DEPLOYMENTS: [Deployment; 3] = [
     Deployment {
         name: "cluster",
         start: InCluster::start,
-        forms: &["none", "degrading:1"],
+        forms: &["none", "degrading:1", DEFAULT],
         more_faults: &[],
     },
     Deployment {
         name: "endpoint",
         start: BehindEndpoint::start,
-        forms: &["none", "degrading:1:1s", "degrading:1:8s"],
+        forms: &["none", "degrading:1:8s", DEFAULT],
         more_faults: &[],
     },
 ];
@@ -84,7 +87,7 @@ const FAULTS: [(&str, Fault); 7] = [
 const CALM: Duration = Duration::from_secs(2);
 
 /// Plays `rounds` rounds of each fault whose name, such as `cluster: crash`, contains `only`.
-/// Returns whether the recommended forms have lost nothing, and have always resumed.
+/// Returns whether all forms but the control have lost nothing, and have always resumed.
 #[expect(clippy::print_stdout, reason = "the result")]
 pub(crate) fn run(rounds: usize, seed: u64, only: &str, duplicates: bool) -> bool {
     let names: Vec<_> = DEPLOYMENTS.iter().flat_map(Deployment::faults).map(|it| it.0).collect();
@@ -95,7 +98,7 @@ pub(crate) fn run(rounds: usize, seed: u64, only: &str, duplicates: bool) -> boo
     let (kinds, mut is_clean) = (shuffled(SERVERS, &mut Random::new(seed)), true);
     for mut deployment in DEPLOYMENTS {
         if duplicates {
-            // The controls promise neither a single payment nor free keys.
+            // The control promises neither a single payment nor free keys.
             deployment.forms = &deployment.forms[deployment.forms.len() - 1..];
         }
         let faults: Vec<_> = deployment.faults().filter(|it| it.0.contains(only)).collect();
@@ -117,8 +120,8 @@ pub(crate) fn run(rounds: usize, seed: u64, only: &str, duplicates: bool) -> boo
             let Some(total) = total else { continue };
             let verdict = if total.losses.is_empty() { "lost nothing" } else { "lost writes" };
             println!("{}: `{form}` {verdict}: {total}", deployment.name);
+            is_clean &= *form == "none" || total.losses.is_empty();
         }
-        is_clean &= totals.pop().flatten().is_none_or(|total| total.losses.is_empty());
     }
     is_clean
 }
@@ -132,10 +135,12 @@ impl Deployment {
     /// Returns the audit of each form, and what its customers have noticed.
     fn play(&self, kind: Kind, fault: Fault, duplicates: bool) -> Outcome<Vec<(Audit, String)>> {
         let (mut servers, folder) = ((self.start)(kind, fault)?, history_folder()?);
-        let (ttl, mishaps, instances) = if duplicates {
-            (LONG_TTL, Mishaps::Duplicates, 2)
-        } else {
-            (TIMES.ttl, Mishaps::None, 1)
+        let (mishaps, instances) =
+            if duplicates { (Mishaps::Duplicates, 2) } else { (Mishaps::None, 1) };
+        let times_of = |form: &str| match form {
+            _ if duplicates => Times { ttl: Some(LONG_TTL), ..TIMES },
+            DEFAULT => DEFAULT_TIMES,
+            _ => TIMES,
         };
         let open = |form: &&str| {
             let settings = Settings {
@@ -143,7 +148,7 @@ impl Deployment {
                 prefix: format!("{TAG}{form}:"),
                 form: (*form).into(),
                 log: folder.path().join(form),
-                times: Times { ttl, ..TIMES },
+                times: times_of(form),
                 mishaps,
             };
             (Traffic::default(), Fleet::start(settings.clone(), instances), settings)

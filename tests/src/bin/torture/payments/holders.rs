@@ -39,7 +39,13 @@ impl Holders {
             scope.spawn(move || {
                 while !is_over.load(Relaxed) {
                     let lock = self.client.lock(key(self.count.fetch_add(1, Relaxed)));
-                    let _guard = lock.ttl(self.settings.times.ttl).acquire();
+                    let _guard = self
+                        .settings
+                        .times
+                        .ttl
+                        .into_iter()
+                        .fold(lock, tairlock_sync::Lock::ttl)
+                        .acquire();
                     pause(self.settings.times.bank_delay * 2);
                 }
             });

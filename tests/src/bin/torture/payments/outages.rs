@@ -29,7 +29,7 @@ const ROUND: u64 = 2_000;
 
 const TTL: Duration = Duration::from_secs(2);
 const TIMES: Times = Times {
-    ttl: TTL,
+    ttl: Some(TTL),
     wait: None,
     connect: Some(Duration::from_secs(10)),
     bank_delay: Duration::from_millis(25),

@@ -31,12 +31,14 @@ use super::{
 };
 
 struct Service {
-    /// Its clients lack `confirm_writes`, so a debit is confirmed only because of its run.
+    /// With a stated form, its clients switch `confirm_writes` off, so that a debit
+    /// is confirmed only because of its run.
     books: Books,
     bare_books: Books,
     log: Log,
     attempts: AtomicU64,
     times: Times,
+    ttl: Duration,
     wait: Duration,
     mishaps: Mishaps,
 }
@@ -62,10 +64,12 @@ pub(crate) async fn serve(settings: Settings) {
         log: Log::open(&settings.log),
         attempts: AtomicU64::new(0),
         times,
+        ttl: times.ttl.unwrap_or(Duration::from_secs(10)),
         wait: times.wait.unwrap_or(Duration::from_secs(3)),
         mishaps,
     }));
-    let mut requests = Idempotency::new(service.books.client.clone()).ttl(times.ttl);
+    let mut requests = Idempotency::new(service.books.client.clone());
+    requests = times.ttl.into_iter().fold(requests, Idempotency::ttl);
     if service.reruns() {
         requests = requests.on_incomplete(OnIncomplete::Rerun);
     }
@@ -112,6 +116,12 @@ async fn by_attribute(
     Path(payment): Path<u64>,
 ) -> Result<String, Failure> {
     let receipt = match Route::of(payment) {
+        Route::Cancellable | Route::Finishing if service.times.ttl.is_none() => {
+            service.pay_plainly(payment).await
+        }
+        Route::Blocking if service.times.ttl.is_none() => {
+            spawn_blocking(move || service.pay_plainly_blocking(payment)).await.expect("no panic")
+        }
         Route::Cancellable => service.pay(payment).await,
         Route::Finishing => service.pay_to_the_end(payment).await,
         Route::Blocking => {
@@ -135,18 +145,32 @@ fn key(payment: u64) -> String {
 }
 
 impl Service {
-    #[run_once(key = key(payment), ttl = self.times.ttl, wait = self.wait, rerun_unknown = self.reruns(), using = self.books.client)]
+    #[run_once(key = key(payment), ttl = self.ttl, wait = self.wait, rerun_unknown = self.reruns(), using = self.books.client)]
     async fn pay(&self, payment: u64) -> Result<String, Failure> {
         self.call_bank(payment).await
     }
 
-    #[run_once(key = key(payment), ttl = self.times.ttl, wait = self.wait, rerun_unknown = self.reruns(), on_cancel = finish, using = self.books.client)]
+    #[run_once(key = key(payment), ttl = self.ttl, wait = self.wait, rerun_unknown = self.reruns(), on_cancel = finish, using = self.books.client)]
     async fn pay_to_the_end(&'static self, payment: u64) -> Result<String, Failure> {
         self.call_bank(payment).await
     }
 
-    #[run_once(key = key(payment), ttl = self.times.ttl, wait = self.wait, rerun_unknown = self.reruns(), using = self.books.blocking)]
+    #[run_once(key = key(payment), ttl = self.ttl, wait = self.wait, rerun_unknown = self.reruns(), using = self.books.blocking)]
     fn pay_blocking(&self, payment: u64) -> Result<String, Failure> {
+        self.call_bank_blocking(payment)
+    }
+
+    #[run_once(key = key(payment), using = self.books.client)]
+    async fn pay_plainly(&self, payment: u64) -> Result<String, Failure> {
+        self.call_bank(payment).await
+    }
+
+    #[run_once(key = key(payment), using = self.books.blocking)]
+    fn pay_plainly_blocking(&self, payment: u64) -> Result<String, Failure> {
+        self.call_bank_blocking(payment)
+    }
+
+    fn call_bank_blocking(&self, payment: u64) -> Result<String, Failure> {
         pause(self.times.bank_delay);
         let attempt = self.authorise()?;
         if self.mishaps == Mishaps::FailingBodies {

@@ -7,11 +7,14 @@ use tairlock::Confirm;
 
 use super::servers::endpoint::GRACE;
 
+/// The form of a client that has only a URL and a prefix.
+pub(super) const DEFAULT: &str = "default";
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Settings {
     pub(super) url: String,
     pub(super) prefix: String,
-    /// The form of `confirm`, as the command line spells it.
+    /// The form of `confirm`, as the command line spells it, or [`DEFAULT`].
     pub(super) form: String,
     pub(super) log: PathBuf,
     pub(super) times: Times,
@@ -20,7 +23,8 @@ pub(crate) struct Settings {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Times {
-    pub(super) ttl: Duration,
+    /// The TTL of a payment, if not the default.
+    pub(super) ttl: Option<Duration>,
     /// The `wait` of a payment and the `timeout` of a debit, if not the defaults.
     pub(super) wait: Option<Duration>,
     pub(super) connect: Option<Duration>,
@@ -42,15 +46,15 @@ pub(super) enum Mishaps {
 }
 
 impl Settings {
-    pub(super) fn confirm(&self) -> Confirm {
-        match &*self.form {
+    pub(super) fn confirm(&self) -> Option<Confirm> {
+        Some(match &*self.form {
+            DEFAULT => return None,
             "none" => Confirm::none(),
             "1" => Confirm::replicas(1),
             "connected-of:2" => Confirm::connected_of(2),
             "degrading:1" => Confirm::degrading(1),
-            "degrading:1:1s" => Confirm::degrading_after(1, Duration::from_secs(1)),
             "degrading:1:8s" => Confirm::degrading_after(1, GRACE),
             other => panic!("no such form: {other}"),
-        }
+        })
     }
 }

@@ -15,6 +15,7 @@ use std::{
 use tairlock::Confirm;
 use tairlock_offline::random::Random;
 use tairlock_tests::driver::{BlockingDriver, Config, Driver, SmolDriver, TestClient, TokioDriver};
+use tairlock_tests::test_server::Endpoint;
 
 use self::caller::Caller;
 pub(crate) use self::planted::Planted;
@@ -102,7 +103,12 @@ fn random_of(job: &Job, caller: usize) -> Random {
 
 /// Connects, although a server may be in trouble just now.
 pub(crate) fn connect(job: &Job, driver: &dyn Driver) -> Box<dyn TestClient> {
-    let confirm = job.confirm.then(|| Confirm::replicas(1).timeout(CONFIRM_TIMEOUT));
+    // The checks allow a call no pause, unless its round is confirmed.
+    let unconfirmed =
+        matches!(job.address.endpoint(), Endpoint::Cluster(_) | Endpoint::Sentinel(..))
+            .then(Confirm::none);
+    let confirm =
+        job.confirm.then(|| Confirm::replicas(1).timeout(CONFIRM_TIMEOUT)).or(unconfirmed);
     let config = Config {
         response: Some(RESPONSE_TIMEOUT),
         connect: Some(RESPONSE_TIMEOUT),
