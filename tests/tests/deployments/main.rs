@@ -2,6 +2,7 @@
 
 mod advice;
 mod announced;
+mod by_default;
 mod cluster;
 mod confirm;
 mod confirmation;
