@@ -18,8 +18,12 @@ pub async fn resume(client: &Arc<ClientCore>, lease: DetachedLease) -> Result<Gu
         Error::Backend { key, operation: Operation::Resume, error }
     })?;
     let confirm = lease.confirm.map(|it| it.with_grace_of(client.state.confirm));
-    let by_default = client.state.confirm.filter(|it| it.is_automatic());
-    let confirm = confirm.or(by_default);
+    // The text of a lease with the default names no rule, and neither does one of an earlier version.
+    let of_client = client
+        .state
+        .confirm
+        .map(|it| if it.checked(lease.ttl).is_ok() { it } else { it.without_timeout() });
+    let confirm = confirm.or(of_client);
     let lease = DetachedLease { confirm, ..lease };
     let token = client.state.next_token(None);
     let resumption = Resumption::new(

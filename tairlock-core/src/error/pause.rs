@@ -30,7 +30,7 @@ pub struct Pause {
 impl Pause {
     /// Returns this as the cause of the loss of a lease with `ttl`, which `lasting` would outlast.
     pub(crate) fn outlasting(&self, ttl: Duration, lasting: Duration) -> Self {
-        Self { ttls: Some((ttl, lasting)), ..self.clone() }
+        Self { ttls: (ttl < lasting).then_some((ttl, lasting)), ..self.clone() }
     }
 
     /// Returns who is missing, and for how much longer that matters.

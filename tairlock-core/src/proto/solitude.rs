@@ -46,6 +46,8 @@ pub struct Solitude {
     state: Replication,
     /// The time of the last question that was answered; `None` if the server hides the answer.
     asked_at: Option<Timestamp>,
+    /// The time of the last look at the record of a server that hides its replicas.
+    looked_at: Option<Timestamp>,
     /// The term in which a backlog is known to be that of a backup, or of replicas that were given up.
     explained_term: Option<Box<str>>,
     laggards: Vec<Address>,
@@ -64,6 +66,7 @@ impl Solitude {
         Self {
             state: if has_sentinels { Replication::Replicated } else { Replication::Unknown },
             asked_at: None,
+            looked_at: None,
             explained_term: None,
             laggards: Vec::new(),
             needs_none: false,
@@ -88,6 +91,19 @@ impl Solitude {
     #[must_use]
     pub const fn accepts_unconfirmed(&self) -> bool {
         self.needs_none
+    }
+
+    /// Returns whether a write that is sent `now` may use an ordinary connection at once.
+    ///
+    /// No pipeline can ask for hidden replicas. They are counted behind the writes, and after an
+    /// idle time the record is read first. Otherwise a client that has been idle for an hour would
+    /// not wait for a replica that all others have found.
+    pub fn admits_write(&mut self, now: Timestamp) -> bool {
+        let is_stale = self.looked_at.is_some_and(|at| now.since(at) >= LOOK_INTERVAL * 3);
+        if is_stale && self.state == Replication::Alone {
+            self.state = Replication::Changed;
+        }
+        self.state == Replication::Alone
     }
 
     /// Returns whether a pipeline that is sent `now` must ask.
@@ -135,6 +151,7 @@ impl Solitude {
         self.needs_none = needed == 0;
         let is_alone = self.needs_none && listing.is_none_or(|it| it.has_only(&self.laggards));
         self.settle(is_alone, listing, asked_at);
+        self.looked_at = listing.is_none().then_some(asked_at);
     }
 
     /// Records that the client cannot wait for replicas. If the program `can_repair` that, writes
@@ -158,6 +175,12 @@ impl Solitude {
         is_unprotected
     }
 
+    /// Records that the server has refused the question for now, as a former primary does.
+    pub const fn doubt(&mut self) {
+        self.state = Replication::Changed;
+        self.needs_none = false;
+    }
+
     /// Returns whether a server that could not confirm must be tried again, once in a while.
     pub fn take_retry(&mut self, now: Timestamp) -> bool {
         let due = self.retry_at.as_mut().filter(|at| now >= **at);
@@ -168,6 +191,7 @@ impl Solitude {
         self.state = if is_alone { Replication::Alone } else { Replication::Replicated };
         self.asked_at = listing.map(|_| asked_at);
         self.explained_term = listing.filter(|it| it.has_backlog).map(|it| it.term.clone());
+        self.looked_at = None;
         self.retry_at = None;
     }
 }
@@ -222,6 +246,14 @@ mod tests {
         assert_eq!(solitude.state(), Alone);
         solitude.on_listing(Some(&Listing { term: "b".into(), ..listing(true, &[]) }), at(2_000));
         assert_eq!(solitude.state(), Changed, "another primary has another record");
+    }
+
+    #[test]
+    fn record_of_hidden_replicas_is_read_again_after_an_idle_time() {
+        let mut solitude = Solitude::new(false);
+        solitude.on_record(Some(&Record::default()), 0, None, at(0));
+        assert_eq!([2_999, 3_000].map(|it| solitude.admits_write(at(it))), [true, false]);
+        assert!(alone().admits_write(at(3_600_000)), "its pipeline asks");
     }
 
     #[test]

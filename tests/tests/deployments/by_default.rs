@@ -261,7 +261,8 @@ fn update_in_a_pause_stores_nothing(driver: &dyn Driver) {
     client.value(&value()).overwrite(b"").expect("a value");
     let paid = client.once(&OnceOptions::new("order"), &mut |_| {
         servers.link(0).stall();
-        refusal(&*client, "k", 1);
+        // An async body cannot block on its own runtime.
+        thread::scope(|scope| _ = scope.spawn(|| refusal(&*client, "k", 1)));
         Ok(b"paid".to_vec())
     });
     assert_eq!(paid.expect("a run").expect("a result"), b"paid");

@@ -6,11 +6,12 @@ use std::{
 };
 
 use super::{
-    endpoint::Endpoint,
+    endpoint::{Endpoint, Source},
     replica_keeper::{ReplicaKeeper, Waited},
 };
 use crate::{
-    BackendError, BackendErrorKind, Confirm, dialect,
+    BackendError, BackendErrorKind, Confirm,
+    dialect::{self, Inconclusive},
     driver::backend::{Call, Connection},
     error::{backend::ConfirmFailure, shortfall::OPT_OUT},
     op::{ConfirmedOp, Op, Response},
@@ -27,8 +28,9 @@ pub(super) async fn execute(
     timeout: Duration,
 ) -> Result<Response, BackendError> {
     let replicas = &endpoint.replicas;
+    let admits_write = replicas.solitude().admits_write(endpoint.now());
     // On the heap, because it is rare, and every operation's future would hold room for it.
-    if replicas.state() != Replication::Alone
+    if !admits_write
         && let Some(response) = Box::pin(settle(connection, endpoint, op, call, timeout)).await?
     {
         return Ok(response);
@@ -53,6 +55,10 @@ pub(super) async fn execute(
     }
     if replicas.solitude().accepts_unconfirmed() {
         return Ok(response);
+    }
+    // A renewal can be repeated. After an error, its lease would have to expect a late copy.
+    if let (Op::RenewBatch(_), Some(pool)) = (&confirmed.op, replicas.commands_pool()) {
+        return Ok(Box::pin(forward(&*pool, op, call, timeout)).await?.unwrap_or(response));
     }
     // As after a lost reply, the caller finds its write again, and has that confirmed.
     let text = "the server has got a replica, which may lack the write";
@@ -90,7 +96,7 @@ async fn settle(
     let replicas = &endpoint.replicas;
     if replicas.state() == Replication::Unknown {
         let at = endpoint.now();
-        let listing = ask(connection, endpoint).await?;
+        let listing = ask(connection, endpoint).await?.unwrap_or_default();
         replicas.solitude().on_listing(listing.as_ref(), at);
     }
     let pool = replicas.commands_pool();
@@ -100,6 +106,8 @@ async fn settle(
     match pool {
         _ if replicas.state() == Replication::Alone => Ok(None),
         Some(pool) => forward(&*pool, op, call, timeout).await,
+        // The server has not answered the question. The write gets its error too, or is void.
+        None if replicas.state() != Replication::Refused => Ok(None),
         None => {
             let text = format!(
                 "the server has a replica, and waiting for it would block {}",
@@ -165,7 +173,10 @@ async fn look(connection: &dyn Connection, endpoint: &Arc<Endpoint>) -> Result<(
             .update(connection, Waited::default())
             .await;
     }
-    let listing = ask(connection, endpoint).await?;
+    let Ok(listing) = ask(connection, endpoint).await? else {
+        replicas.solitude().doubt();
+        return Ok(());
+    };
     let cause = "the client has only a connection or a pool of your own, which WAIT would block";
     on_unable(endpoint, cause, true, listing.as_ref());
     Ok(())
@@ -175,17 +186,19 @@ async fn look(connection: &dyn Connection, endpoint: &Arc<Endpoint>) -> Result<(
 pub(super) async fn ask(
     connection: &dyn Connection,
     endpoint: &Arc<Endpoint>,
-) -> Result<Option<Listing>, BackendError> {
+) -> Result<Result<Option<Listing>, Inconclusive>, BackendError> {
     let replicas = &endpoint.replicas;
-    if !replicas.may_list() {
-        return Ok(None);
+    // With a stated command set, no probe has shown whether a proxy ends the connection at this.
+    let is_untried = !endpoint.last_opened().0.is_detected();
+    let is_irreplaceable = matches!(&endpoint.source, Source::Given(it) if !it.reconnects());
+    if !replicas.may_list() || (is_untried && is_irreplaceable) {
+        return Ok(Ok(None));
     }
     let batch = vec![dialect::query_listing()];
     let replies = connection.send_batch(batch, endpoint.timeouts().response).await;
-    // With a stated command set, no probe has shown whether a proxy ends the connection at this.
-    if !endpoint.last_opened().0.is_detected() && replicas.state() == Replication::Unknown {
+    if is_untried && replicas.state() == Replication::Unknown {
         replicas.listing_hangups.record(replies.as_ref().is_err_and(BackendError::is_hangup));
     }
     let replies = replies.map_err(BackendError::into_unsent)?;
-    Ok(dialect::parse_listing(&replies).unwrap_or_default())
+    Ok(dialect::parse_listing(&replies))
 }

@@ -281,10 +281,12 @@ impl ReplicaSet {
     }
 
     /// Returns the count that must precede a client's first write: that of laggards, or that of
-    /// hidden replicas which no client has counted yet.
+    /// hidden replicas if no client has counted them, or if the client `has_seen_replica` that the
+    /// record lacks.
     #[must_use]
-    pub fn first_count(&self) -> Option<Duty> {
-        self.count().filter(|_| self.known.is_none() || self.listing.is_some())
+    pub fn first_count(&self, has_seen_replica: bool) -> Option<Duty> {
+        let is_missed = self.needed == 0 && has_seen_replica;
+        self.count().filter(|_| self.known.is_none() || self.listing.is_some() || is_missed)
     }
 
     /// Takes a `listing` that a pipeline has brought along, which may show a laggard again.

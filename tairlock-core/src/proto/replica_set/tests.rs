@@ -253,9 +253,11 @@ fn time_in_a_long_wait_is_watched() {
 fn hidden_replicas_are_counted_before_the_first_write() {
     let mut client = Client::with(Confirm::AUTOMATIC);
     assert_eq!(client.look(0, None, None), 1);
-    assert_eq!(client.set.first_count(), Some(Duty::Count(None)));
+    assert_eq!(client.set.first_count(false), Some(Duty::Count(None)));
+    assert_eq!(client.look(0, None, Some(0)), 0);
+    assert_eq!([false, true].map(|it| client.set.first_count(it).is_some()), [false, true]);
     assert_eq!(client.look(0, None, Some(2)), 2);
-    assert_eq!(client.set.first_count(), None);
+    assert_eq!(client.set.first_count(true), None);
 }
 
 #[test]
