@@ -4,18 +4,24 @@ use std::{
     collections::HashMap,
     fmt,
     future::pending,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
-use tairlock::{BackendError, BackendErrorKind};
+use tairlock::{BackendError, BackendErrorKind, Confirm, Key};
 use tairlock_core::{
     driver::{
         self, BoxFuture,
         backend::{Backend, Call, Connection, ConnectionRole, SharedConnection},
     },
-    op::{Op, PubSubChannel},
-    proto::{ConfirmSequence, Disruptions, Invalidation, OnInvalidation, callers::QueueSupport},
+    op::{ConfirmedOp, Op, PubSubChannel, Response},
+    proto::{
+        ConfirmSequence, Disruptions, Invalidation, OnInvalidation, Replication,
+        callers::QueueSupport,
+    },
 };
 use tokio::sync::oneshot;
 
@@ -41,6 +47,8 @@ pub(super) struct Route {
     /// Each confirmed request opens a connection here, so the checkers see a repetition of every
     /// release that allows one.
     disruptions: Disruptions,
+    /// Whether the machine's last wait for the replica was in vain.
+    has_missed: Arc<AtomicBool>,
 }
 
 impl Route {
@@ -51,6 +59,7 @@ impl Route {
             is_pooled,
             open: Mutex::default(),
             disruptions: Disruptions::default(),
+            has_missed: Arc::default(),
         }
     }
 
@@ -67,8 +76,18 @@ impl Route {
         let (id, state, disconnects) =
             (next_id(), Mutex::default(), self.process.condition().disconnects);
         let crashes = server(number, |it| it.crashes);
-        let ends =
-            Ends { id, process, server: number, crashes, disconnects, is_ordered, on_push, state };
+        let has_missed = Arc::clone(&self.has_missed);
+        let ends = Ends {
+            id,
+            process,
+            server: number,
+            crashes,
+            disconnects,
+            is_ordered,
+            on_push,
+            has_missed,
+            state,
+        };
         Ok(Link(Arc::new(ends)))
     }
 
@@ -115,6 +134,10 @@ impl Backend for Route {
         Some(self.disruptions.clone())
     }
 
+    fn replication(&self, _key: Option<&Key>) -> Replication {
+        if has_replica(self.server) { Replication::Replicated } else { Replication::Alone }
+    }
+
     fn queue_support(&self) -> QueueSupport {
         QueueSupport::Full
     }
@@ -122,6 +145,10 @@ impl Backend for Route {
     fn address(&self) -> String {
         format!("server {}", self.server)
     }
+}
+
+fn has_replica(number: usize) -> bool {
+    server(number, |it| it.has_replica())
 }
 
 /// A connection.
@@ -137,6 +164,7 @@ struct Ends {
     disconnects: u64,
     is_ordered: bool,
     on_push: Option<OnInvalidation>,
+    has_missed: Arc<AtomicBool>,
     state: Mutex<State>,
 }
 
@@ -303,25 +331,63 @@ impl Link {
             Err(BackendError::ambiguous(BackendErrorKind::Timeout, "no reply in time"))
         })
     }
+
+    /// Sends the steps of `confirmed`, which has the default confirmation if `is_default`.
+    async fn confirm(&self, confirmed: &ConfirmedOp, is_default: bool) -> Reply {
+        let has_missed = &self.0.has_missed;
+        let mut sequence = ConfirmSequence::new(confirmed).after_miss(has_missed.load(Relaxed));
+        loop {
+            let (op, timeout) = sequence.next_op();
+            let reply = if is_default && sequence.awaits_acks() {
+                self.wait_by_default(op, confirmed.confirm, timeout).await
+            } else {
+                self.exchange(op, timeout).await
+            };
+            match reply {
+                Ok(Response::Replicated | Response::AckedReplicas(1..)) => {
+                    has_missed.store(false, Relaxed);
+                }
+                Ok(Response::NotReplicated { .. } | Response::AckedReplicas(0)) => {
+                    has_missed.store(true, Relaxed);
+                }
+                _ => {}
+            }
+            if let Some(reply) = sequence.advance(reply, self.0.process.setup.clock.now()) {
+                return reply;
+            }
+        }
+    }
+
+    /// Sends `wait` unless the replica was given up, and judges it by the remembered number.
+    async fn wait_by_default(&self, wait: Op, confirm: Confirm, timeout: Duration) -> Reply {
+        if server(self.0.server, |it| it.look(confirm, None).needed()) == 0 {
+            return Ok(Response::Replicated);
+        }
+        let began = now();
+        Ok(match self.exchange(wait, timeout).await? {
+            Response::AckedReplicas(acked) => {
+                server(self.0.server, |it| it.judge(confirm, acked, now() - began))
+            }
+            other => other,
+        })
+    }
 }
 
 impl Connection for Link {
     fn execute<'a>(&'a self, op: &'a Op, _call: Call, timeout: Duration) -> BoxFuture<'a, Reply> {
         Box::pin(async move {
+            let is_default = op.is_confirmed_by_default();
+            let (op, timeout) = match op {
+                Op::Confirmed(confirmed) if is_default && !has_replica(self.0.server) => {
+                    (&confirmed.op, op.connect_timeout(timeout))
+                }
+                _ => (op, timeout),
+            };
             let request = self.request(op.clone());
             report(Event::Sent(&request));
             let reply = match op {
-                Op::Confirmed(confirmed) if server(self.0.server, |it| it.has_replica()) => {
-                    let mut sequence = ConfirmSequence::new(confirmed);
-                    loop {
-                        let (op, timeout) = sequence.next_op();
-                        let reply = self.exchange(op, timeout).await;
-                        if let Some(reply) =
-                            sequence.advance(reply, self.0.process.setup.clock.now())
-                        {
-                            break reply;
-                        }
-                    }
+                Op::Confirmed(confirmed) if has_replica(self.0.server) => {
+                    self.confirm(confirmed, is_default).await
                 }
                 _ => self.exchange(op.clone(), timeout).await,
             };

@@ -4,10 +4,15 @@ use std::{cell::RefCell, collections::VecDeque, fmt, rc::Rc, time::Duration};
 
 use tairlock::{BackendError, Confirm};
 use tairlock_core::{
+    error::shortfall::Shortfall,
     memory::Store,
     op::{EnterMode, Op, PubSubChannel, Response},
     options::confirm::timeout_of,
-    proto::Invalidation,
+    proto::{
+        Address, Invalidation,
+        replica_set::{self, Counters, Listing, Look, ReplicaSet},
+    },
+    time::Timestamp,
 };
 
 use super::{
@@ -50,6 +55,8 @@ pub struct Server {
     pub(super) crashes: u64,
     /// The states of the store, each with the time at which the replica has it. It has the first one already.
     replica: VecDeque<(Duration, Store)>,
+    /// The number of replicas that the default confirmation needs, once a client has asked.
+    remembered: Option<ReplicaSet>,
     listeners: Vec<(PubSubChannel, Link)>,
     /// The listener that has sent the present request.
     tracking: Option<u64>,
@@ -111,6 +118,7 @@ impl Server {
     pub fn fail_over(&mut self, downtime: Duration) {
         self.crash(downtime);
         self.is_replaced = false;
+        self.remembered = None;
         let received = self.replica.drain(..).rfind(|(at, _)| *at <= now());
         self.store = received.expect("a replica").1;
         self.replicate();
@@ -118,6 +126,51 @@ impl Server {
 
     pub(super) fn has_replica(&self) -> bool {
         !self.replica.is_empty()
+    }
+
+    /// Lets the number of the default `confirm` learn from the present replica, and from a wait
+    /// that has just ended with these acknowledgements and this length.
+    pub(super) fn look(&mut self, confirm: Confirm, wait: Option<(u32, Duration)>) -> &ReplicaSet {
+        let (acked, waited) = wait.unzip();
+        let look = Look {
+            at: Timestamp::default() + now(),
+            listing: Some(self.listing()),
+            acked,
+            waited: waited.unwrap_or_default(),
+            ..Look::default()
+        };
+        let set = self.remembered.get_or_insert_with(|| ReplicaSet::new(confirm));
+        // Each new connection reaches this server, so it always passes the check of a primary.
+        if let Some(proposal) = set.propose(&look) {
+            set.adopt(look, proposal.fallen.unwrap_or(proposal.record), Ok(()));
+        }
+        set
+    }
+
+    /// Returns whether a write counts by default, which `acked` replicas have after it has `waited`.
+    pub(super) fn judge(&mut self, confirm: Confirm, acked: u32, waited: Duration) -> Response {
+        let set = self.look(confirm, Some((acked, waited)));
+        if acked >= set.needed() {
+            return Response::Replicated;
+        }
+        let cause = set.explain(Shortfall::Replicas, Timestamp::default() + now());
+        Response::NotReplicated { acked, required: set.needed(), may_remain: false, cause }
+    }
+
+    /// Returns what the server tells about its replica. One that is away has no link, so that a
+    /// grace period runs although no client watches it in the background.
+    fn listing(&self) -> Listing {
+        let is_away = self.is_replaced || now() < self.replica_paused_until;
+        let address = Address::new("replica", 6379);
+        let link = (!is_away).then_some(replica_set::Link { address, is_online: true, offset: 1 });
+        let counters = Counters {
+            syncs: 1,
+            departures: is_away.into(),
+            has_had_replica: true,
+            ..Counters::default()
+        };
+        let links = link.into_iter().collect();
+        Listing { has_backlog: true, links, counters: Some(counters), ..Listing::default() }
     }
 
     /// Answers a request of `link`. Returns the reply, and the time at which it leaves.

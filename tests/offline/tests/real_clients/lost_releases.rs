@@ -15,7 +15,12 @@ use crate::ms;
 pub(crate) const TTL: Duration = ms(130_000);
 const FAILOVER: Duration = ms(9_000);
 
-pub(crate) fn machines(confirm: Confirm) -> [Machine; 2] {
+pub(crate) fn machines() -> [Machine; 2] {
+    server(0, Server::replicate);
+    ["owner", "other"].map(Machine::new)
+}
+
+pub(crate) fn machines_with(confirm: Confirm) -> [Machine; 2] {
     server(0, Server::replicate);
     ["owner", "other"].map(|name| Machine::with(name, |it| it.confirm(confirm)))
 }
@@ -58,7 +63,7 @@ pub(crate) async fn is_locked(machine: &Machine) -> bool {
 fn repetitions_free_every_kind_of_lock_and_spare_the_next_holders() {
     for seed in 0..10 {
         simulate(seed, async {
-            let [owner, _] = machines(Confirm::replicas(1));
+            let [owner, _] = machines();
             let (client, wait) = (&owner.client, ms(25_000));
             let acquire = async || {
                 let lock = client.lock("k").ttl(TTL).wait(wait).acquire().await?;
@@ -80,9 +85,10 @@ fn repetitions_free_every_kind_of_lock_and_spare_the_next_holders() {
 
 #[test]
 fn undone_grant_blocks_neither_its_waiter_nor_later_callers() {
-    for confirm in [Confirm::replicas(1), Confirm::replicas(1).timeout(ms(500))] {
+    let hasty = Confirm::replicas(1).timeout(ms(500));
+    for confirm in [None, Some(Confirm::replicas(1)), Some(hasty)] {
         simulate(0, async move {
-            let [owner, other] = machines(confirm);
+            let [owner, other] = confirm.map_or_else(machines, machines_with);
             let first = other.client.lock("k").acquire().await.expect("a free lock");
             let strand = async {
                 sleep(ms(1_000)).await;
@@ -96,7 +102,7 @@ fn undone_grant_blocks_neither_its_waiter_nor_later_callers() {
             };
             let wait =
                 async { owner.client.lock("k").ttl(TTL).wait(ms(30_000)).acquire().await.is_ok() };
-            assert_eq!(join(wait, strand).await.0, confirm == Confirm::replicas(1));
+            assert_eq!(join(wait, strand).await.0, confirm != Some(hasty));
             assert!(!is_locked(&other).await);
         });
     }
@@ -150,7 +156,7 @@ pub(crate) async fn refuse_records() {
 fn release_after_a_confirmed_or_missing_end_is_repeated() {
     for end in [End::Result, End::Undo, End::Forgotten, End::Missing] {
         simulate(0, async move {
-            let [owner, other] = machines(Confirm::replicas(1));
+            let [owner, other] = machines();
             run(&owner, end, is_release).await;
             fail_over(&owner).await;
             assert!(!is_locked(&other).await, "{end:?}");
@@ -162,7 +168,7 @@ fn release_after_a_confirmed_or_missing_end_is_repeated() {
 fn release_after_an_end_that_is_given_up_is_never_repeated() {
     for end in [End::Result, End::Undo, End::Forgotten] {
         simulate(0, async move {
-            let [owner, other] = machines(Confirm::replicas(1));
+            let [owner, other] = machines();
             join3(run(&owner, end, is_of_record), refuse_records(), fail_over(&owner)).await;
             assert!(is_locked(&other).await, "{end:?}");
         });
@@ -175,7 +181,7 @@ fn lease_of_an_unconfirmed_end_is_not_transferred() {
     simulate(0, async {
         // Only a lease of a few milliseconds is transferred.
         set_faults(Faults { latency: Duration::from_micros(50), ..Faults::default() });
-        let [owner, other] = machines(Confirm::replicas(1).timeout(ms(1)));
+        let [owner, other] = machines_with(Confirm::replicas(1).timeout(ms(1)));
         server(0, |it| it.replica_distance = Some(Duration::ZERO));
         let next = async {
             while !server(0, |it| it.is_replaced) {

@@ -15,7 +15,7 @@ fn pause_replica(millis: u64) {
 async fn hold(name: &str, from: u64, wait: u64, work: u64) -> Result<std::time::Duration, Error> {
     sleep_until(ms(from)).await;
     let machine = Machine::new(name);
-    let lock = machine.client.lock("k").confirm(Confirm::replicas(1));
+    let lock = machine.client.lock("k");
     let (guard, granted) = (lock.wait(ms(wait)).acquire().await?, now());
     sleep(ms(work)).await;
     guard.release().await.map(|_| granted)
@@ -26,7 +26,7 @@ fn waiter_keeps_no_free_lock_busy() {
     simulate(0, async {
         pause_replica(20_000);
         let others = async {
-            let machine = Machine::new("unconfirmed");
+            let machine = Machine::with("unconfirmed", |it| it.confirm(Confirm::none()));
             sleep(ms(2_000)).await;
             for _ in 0..120 {
                 drop(machine.client.lock("k").wait(ms(0)).acquire().await.expect("a free lock"));
@@ -37,6 +37,21 @@ fn waiter_keeps_no_free_lock_busy() {
         let (granted, refused) = join(hold("waiter", 0, 30_000, 0), others).await;
         assert!(matches!(refused, Err(Error::NotReplicated { .. })), "{refused:?}");
         assert!((ms(20_000)..ms(20_500)).contains(&granted.unwrap()));
+    });
+}
+
+#[test]
+fn pause_ends_after_its_period_and_begins_anew_for_a_replica_that_has_returned() {
+    simulate(0, async {
+        pause_replica(100_000);
+        let first = hold("first", 0, 90_000, 0).await.expect("the end of the pause");
+        assert!((ms(60_000)..ms(63_000)).contains(&first), "{first:?}");
+        let second = hold("second", 70_000, 0, 0).await.expect("no wait for the replica");
+        assert!(second < ms(70_010), "{second:?}");
+        hold("third", 110_000, 0, 0).await.expect("a replica");
+        pause_replica(100_000);
+        let refused = hold("fourth", 0, 50_000, 0).await;
+        assert!(matches!(refused, Err(Error::NotReplicated { .. })), "{refused:?}");
     });
 }
 

@@ -14,7 +14,14 @@ use tairlock_offline::world::{Machine, Setup, now, server, simulate, sleep, slee
 use tokio::sync::oneshot;
 
 const MANUAL: &str = include_str!("../../../../docs/reference/reliability.md");
-const ANY: [Confirm; 2] = [Confirm::none(), Confirm::replicas(1)];
+
+/// The replica of the server, and the way in which clients wait for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Replica {
+    Absent,
+    ByDefault,
+    Stated,
+}
 
 async fn begin(trouble: Trouble, machines: &[Machine]) {
     let time = trouble.time();
@@ -30,15 +37,14 @@ async fn begin(trouble: Trouble, machines: &[Machine]) {
     }
 }
 
-async fn play(trouble: Trouble, confirm: Confirm) -> Row {
-    let is_confirmed = confirm != Confirm::none();
-    if is_confirmed {
+async fn play(trouble: Trouble, replica: Replica) -> Row {
+    if replica != Replica::Absent {
         server(0, |it| it.replica_distance = Some(ms(1)));
         server(0, |it| it.replicate());
     }
     let quorum = (trouble == Trouble::SlowMember).then(|| Quorum::new(3, None).unwrap());
     let options = |it: ClientBuilder| {
-        if is_confirmed { it.confirm(confirm).confirm_writes(true) } else { it }
+        if replica == Replica::Stated { it.confirm(Confirm::replicas(1)) } else { it }
     };
     let start = |number: u32| {
         Machine::start(&number.to_string(), Setup { quorum, ..Setup::default() }, options)
@@ -63,21 +69,21 @@ async fn play(trouble: Trouble, confirm: Confirm) -> Row {
 }
 
 #[track_caller]
-fn assert_clean(trouble: Trouble, settings: &[Confirm]) {
-    for (seed, &confirm) in (0..).zip(settings) {
-        let verdict = simulate(seed, play(trouble, confirm)).judge(trouble, MANUAL);
-        verdict.unwrap_or_else(|row| panic!("{trouble:?} with {confirm:?}: {row}"));
+fn assert_clean(trouble: Trouble, replicas: &[Replica]) {
+    for (seed, &replica) in (0..).zip(replicas) {
+        let verdict = simulate(seed, play(trouble, replica)).judge(trouble, MANUAL);
+        verdict.unwrap_or_else(|row| panic!("{trouble:?} with {replica:?}: {row}"));
     }
 }
 
 #[test]
 fn slow_member_fails_no_call() {
-    assert_clean(Trouble::SlowMember, &[Confirm::none()]);
+    assert_clean(Trouble::SlowMember, &[Replica::Absent]);
 }
 
 #[test]
 fn blocked_executor_fails_no_call() {
-    assert_clean(Trouble::BlockedExecutor, &ANY);
+    assert_clean(Trouble::BlockedExecutor, &[Replica::Absent, Replica::Stated, Replica::ByDefault]);
 }
 
 /// Grants that were about to be rolled back kept each other waiting.
@@ -87,7 +93,7 @@ fn dead_replica_is_not_reported_as_a_busy_lock() {
         server(0, |it| it.replicate());
         server(0, |it| it.replica_paused_until = ms(60_000));
         let acquire = async |name| {
-            let lock = Machine::new(name).client.lock("k").confirm(Confirm::replicas(1));
+            let lock = Machine::new(name).client.lock("k");
             lock.wait(ms(8_000)).acquire().await.map(drop)
         };
         let ends = futures_util::future::join_all(["a", "b", "c", "d"].map(acquire)).await;

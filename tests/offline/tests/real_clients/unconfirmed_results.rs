@@ -7,7 +7,7 @@ use tairlock::{Confirm, Error};
 use tairlock_offline::world::{Machine, now, server, simulate, sleep, sleep_until};
 
 use crate::{
-    lost_releases::{TTL, cut_replica, is_locked, machines, refuse_records},
+    lost_releases::{TTL, cut_replica, is_locked, machines, machines_with, refuse_records},
     ms,
 };
 
@@ -15,7 +15,7 @@ const LARGE: usize = 1 << 20;
 
 /// Returns how often two callers pay if the replica misses the result, and is promoted at `failover`.
 async fn payments(size: usize, ttl: Duration, failover: Duration) -> u32 {
-    let ([owner, other], runs) = (machines(Confirm::replicas(1)), Cell::new(0));
+    let ([owner, other], runs) = (machines(), Cell::new(0));
     let pay = async |machine: &Machine, from| {
         sleep_until(ms(from)).await;
         let body = |_| async {
@@ -75,7 +75,7 @@ async fn run_without_replica(owner: &Machine, result: Result<u32, Error>) -> Res
 #[test]
 fn result_is_replayed_at_once_and_its_lock_is_freed_when_the_replica_returns() {
     simulate(0, async {
-        let [owner, other] = machines(Confirm::replicas(1));
+        let [owner, other] = machines_with(Confirm::replicas(1));
         assert_eq!(run_without_replica(&owner, Ok(7)).await.expect("a result"), 7);
         for machine in [&owner, &other] {
             assert_eq!(run_without_replica(machine, Ok(8)).await.expect("a replay"), 7);
@@ -93,7 +93,7 @@ fn result_is_replayed_at_once_and_its_lock_is_freed_when_the_replica_returns() {
 #[test]
 fn unconfirmed_undo_frees_its_lock_at_once() {
     simulate(0, async {
-        let [owner, other] = machines(Confirm::replicas(1));
+        let [owner, other] = machines();
         run_without_replica(&owner, Err(Error::Closed)).await.expect_err("the body's error");
         assert!(!is_locked(&other).await);
     });
@@ -102,7 +102,7 @@ fn unconfirmed_undo_frees_its_lock_at_once() {
 #[test]
 fn closed_client_keeps_the_lock_until_its_result_is_back() {
     simulate(0, async {
-        let [owner, other] = machines(Confirm::replicas(1));
+        let [owner, other] = machines();
         run_without_replica(&owner, Ok(7)).await.expect("a result");
         assert!(!owner.client.shutdown(ms(2_000)).await);
         assert!(is_locked(&other).await);
@@ -117,7 +117,7 @@ fn closed_client_keeps_the_lock_until_its_result_is_back() {
 #[test]
 fn lock_ends_with_its_ttl_if_the_replica_never_returns() {
     simulate(0, async {
-        let [owner, other] = machines(Confirm::replicas(1));
+        let [owner, other] = machines_with(Confirm::replicas(1));
         run_without_replica(&owner, Ok(7)).await.expect("a result");
         sleep(TTL).await;
         assert!(!is_locked(&other).await);
@@ -125,9 +125,22 @@ fn lock_ends_with_its_ttl_if_the_replica_never_returns() {
 }
 
 #[test]
+fn lock_is_freed_when_the_default_gives_up_the_replica() {
+    simulate(0, async {
+        let [owner, other] = machines();
+        run_without_replica(&owner, Ok(7)).await.expect("a result");
+        sleep_until(ms(59_000)).await;
+        assert!(is_locked(&other).await);
+        sleep_until(ms(65_000)).await;
+        assert!(!is_locked(&other).await);
+        assert!(owner.client.shutdown(ms(2_000)).await);
+    });
+}
+
+#[test]
 fn result_that_is_given_up_leaves_its_lock_to_the_ttl() {
     simulate(0, async {
-        let [owner, other] = machines(Confirm::replicas(1));
+        let [owner, other] = machines();
         run_without_replica(&owner, Ok(7)).await.expect("a result");
         refuse_records().await;
         server(0, |it| it.fail_over(ms(2_000)));

@@ -73,7 +73,7 @@ const OF_ONE_SERVER: [Profile; 13] = {
         Profile { name: "doubled", faults: &[Doubled, Doubled, Delayed, Delayed, ReplyLost], per_mille: 200, longest: 500, ..PLAIN },
         Profile { name: "data loss", promises: Basic, blows: &[Forget, Delete, Delete], ..PLAIN },
         Profile { name: "steps", promises: Basic, blows: &[SetClock, SetClock, Partition], ..PLAIN },
-        // Every lock has `confirm`.
+        // One machine states `confirm`, and the others have the default.
         Profile { name: "failovers", ttls: LONG, blows: &[FailOver, FailOver, Cut], faults: &[Delayed, ReplyLost], per_mille: 30, ..PLAIN },
         Profile { name: "chaos", promises: Basic, ppm: 4_900, faults: &Fault::ALL, per_mille: 150, longest: 1_000, blows: &[
             Cut, Partition, Crash, Forget, PauseServer, Refuse, Pause, Stall, Kill, Close, Delete, SetClock,

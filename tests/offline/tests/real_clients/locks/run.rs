@@ -141,7 +141,7 @@ fn start_machine(at: usize, profile: Profile) -> Machine {
     let mode = if random(|it| it.chance(300)) { WaitMode::Poll } else { WaitMode::Push };
     Machine::start(&at.to_string(), setup, |client| {
         let client = client.wait_mode(mode);
-        if profile.has_replica() { client.confirm(Server::CONFIRM) } else { client }
+        if profile.has_replica() && at == 1 { client.confirm(Server::CONFIRM) } else { client }
     })
 }
 

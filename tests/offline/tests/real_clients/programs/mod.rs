@@ -60,11 +60,13 @@ async fn run(program: Program, is_traced: bool) -> Result<Tally, String> {
     set_faults(Faults { latency, longest: ms(1_500), may_double, ..faults });
 
     let name = |machine: usize| format!("machine {machine}");
-    // Values without marks depend most on the longer wait that only the default timeout has.
-    let confirm = if program.has_marks { Server::CONFIRM } else { tairlock::Confirm::replicas(1) };
-    let options = |it: ClientBuilder| if has_replica { it.confirm(confirm) } else { it };
+    // One machine states `confirm`, and the others have the default. Values without marks depend
+    // most on the longer wait that only the default timeout has.
+    let stated = if program.has_marks { Server::CONFIRM } else { tairlock::Confirm::replicas(1) };
+    let options =
+        |at, it: ClientBuilder| if has_replica && at == 1 { it.confirm(stated) } else { it };
     let machines: Vec<_> = (0..MACHINES)
-        .map(|at| Machine::with(&name(at), options).client)
+        .map(|at| Machine::with(&name(at), |it| options(at, it)).client)
         .map(|client| Caller {
             client,
             ledger: ledger.clone(),
