@@ -34,9 +34,9 @@ pub(crate) enum Driver {
     Blocking,
 }
 
-/// Defines a module with a call of each feature, for one driver and with `$options` on its updates.
+/// Defines a module with a call of each feature, for one driver.
 macro_rules! calls {
-    ($module:ident, $krate:ident, [$($async:tt)?], [$($await:tt)*], $run:ident, $($options:tt)*) => {
+    ($module:ident, $krate:ident, [$($async:tt)?], [$($await:tt)*], $run:ident) => {
         mod $module {
             use $krate::{Client, Error, distributed_lock, optimistic_retry, run_once};
 
@@ -60,14 +60,14 @@ macro_rules! calls {
                 Ok(())
             }
 
-            #[optimistic_retry(key = "total", default = 0, timeout = 20, using = client, $($options)*)]
+            #[optimistic_retry(key = "total", default = 0, timeout = 20, using = client)]
             $($async)? fn update(#[value] total: &mut u32, client: &Client, body: &Body) -> Result<(), Error> {
                 *total += 1;
                 body.$run()$($await)*;
                 Ok(())
             }
 
-            #[optimistic_retry(keys = ["total", format!("part:{nth}")], default = 0, timeout = 20, using = client, $($options)*)]
+            #[optimistic_retry(keys = ["total", format!("part:{nth}")], default = 0, timeout = 20, using = client)]
             $($async)? fn transfer(
                 #[value] total: &mut u32,
                 #[value] part: &mut u32,
@@ -83,7 +83,7 @@ macro_rules! calls {
 
             // Each caller of a crowd has its own lock, so that they meet at the value.
             #[distributed_lock(key = format!("job:{nth}"), lease = lease, using = client)]
-            #[optimistic_retry(key = "total", default = 0, guard = lease, timeout = 20, using = client, $($options)*)]
+            #[optimistic_retry(key = "total", default = 0, guard = lease, timeout = 20, using = client)]
             $($async)? fn guarded(#[value] total: &mut u32, client: &Client, body: &Body, nth: u32) -> Result<(), Error> {
                 *total += 1;
                 body.$run()$($await)*;
@@ -99,17 +99,8 @@ macro_rules! calls {
     };
 }
 
-calls!(plain, tairlock, [async], [.await], run,);
-calls!(confirmed, tairlock, [async], [.await], run, confirm = tairlock::Confirm::replicas(1));
-calls!(plain_blocking, tairlock_sync, [], [], run_blocking,);
-calls!(
-    confirmed_blocking,
-    tairlock_sync,
-    [],
-    [],
-    run_blocking,
-    confirm = tairlock::Confirm::replicas(1),
-);
+calls!(asynchronous, tairlock, [async], [.await], run);
+calls!(blocking, tairlock_sync, [], [], run_blocking);
 
 pub(crate) async fn request(client: tairlock::Client, body: Body) -> Caller {
     let handler = service_fn(move |_: Request<Full<Bytes>>| {
@@ -136,7 +127,6 @@ pub(crate) async fn request(client: tairlock::Client, body: Body) -> Caller {
 pub(crate) struct Machine {
     client: Client,
     clock: Clock,
-    confirms: bool,
 }
 
 #[derive(Clone)]
@@ -147,19 +137,19 @@ enum Client {
 
 impl Machine {
     pub(crate) fn new(store: &TestStore, name: &str, driver: Driver, confirms: bool) -> Self {
-        let one = Confirm::replicas(1);
+        let none = Confirm::none();
         let client = match driver {
             Driver::Async => Client::Async(
-                store.machine_with(name, |it| if confirms { it.confirm(one) } else { it }),
+                store.machine_with(name, |it| if confirms { it } else { it.confirm(none) }),
             ),
             Driver::Blocking => {
                 let store = tairlock_sync::testing::TestStore::of_server(store.server());
                 Client::Blocking(
-                    store.machine_with(name, |it| if confirms { it.confirm(one) } else { it }),
+                    store.machine_with(name, |it| if confirms { it } else { it.confirm(none) }),
                 )
             }
         };
-        Self { client, clock: Clock::of_test(store.server().virtual_clock().clone()), confirms }
+        Self { client, clock: Clock::of_test(store.server().virtual_clock().clone()) }
     }
 
     pub(crate) fn body(&self, time: Duration) -> Body {
@@ -173,18 +163,14 @@ impl Machine {
         body: &Body,
         nth: u32,
     ) -> BoxFuture<'static, Caller> {
-        let (body, confirms) = (body.clone(), self.confirms);
+        let body = body.clone();
         match self.client.clone() {
             Client::Async(client) if feature == Feature::Request => request(client, body).boxed(),
-            Client::Async(client) if confirms => {
-                async move { confirmed::call(feature, &client, &body, nth).await.into() }.boxed()
-            }
             Client::Async(client) => {
-                async move { plain::call(feature, &client, &body, nth).await.into() }.boxed()
+                async move { asynchronous::call(feature, &client, &body, nth).await.into() }.boxed()
             }
             Client::Blocking(client) => {
-                let call = if confirms { confirmed_blocking::call } else { plain_blocking::call };
-                self.on_thread(move || call(feature, &client, &body, nth).into())
+                self.on_thread(move || blocking::call(feature, &client, &body, nth).into())
             }
         }
     }

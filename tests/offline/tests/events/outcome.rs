@@ -18,6 +18,7 @@ pub(crate) enum Caller {
     Lost,
     Unreachable,
     OutcomeUnknown,
+    Busy,
     /// No cell expects this.
     Other(String),
 }
@@ -36,6 +37,8 @@ pub(crate) enum Next {
     RunsAlone,
     /// Its body runs alone, when a key that nobody holds has expired.
     RunsAfterTtl,
+    /// Its `wait` ends before a key that nobody holds, because the TTL had grown.
+    FindsItBusy,
     Overlaps,
     Replays,
     Unknown,
@@ -65,6 +68,7 @@ impl From<Result<(), Error>> for Caller {
             Err(Error::Lost { .. }) => Self::Lost,
             Err(error @ Error::Backend { .. }) if error.is_transient() => Self::Unreachable,
             Err(Error::OutcomeUnknown { .. }) => Self::OutcomeUnknown,
+            Err(error) if error.is_busy() => Self::Busy,
             Err(error) => Self::Other(error.to_string()),
         }
     }

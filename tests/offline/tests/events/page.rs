@@ -99,9 +99,9 @@ fn of_event(event: Event) -> &'static str {
         Event::LostReply => "Lost reply",
         Event::ShortOutage => "Short outage",
         Event::LongOutage => "Long outage",
-        Event::Failover { confirms: false } => "Failover without `confirm`",
-        Event::Failover { confirms: true } => "Failover with `confirm`",
-        Event::ConfirmedFailoverThenPanic => "Failover with `confirm`, and then a panic",
+        Event::Failover { confirms: false } => "Failover with `Confirm::none()`",
+        Event::Failover { confirms: true } => "Failover",
+        Event::ConfirmedFailoverThenPanic => "Failover, and then a panic",
         Event::Crowd => "1,000 local callers",
     }
 }
@@ -116,7 +116,7 @@ fn of_caller(caller: &Caller, feature: Feature) -> &'static str {
         (Caller::Lost, Feature::Request) => "503 `overtaken`",
         (Caller::Lost, _) => "`Error::Lost`",
         (Caller::Unreachable, _) => "`Error::Backend`",
-        (Caller::OutcomeUnknown | Caller::Other(_), _) => {
+        (Caller::OutcomeUnknown | Caller::Busy | Caller::Other(_), _) => {
             panic!("the page has no words for {caller:?}")
         }
     }
@@ -136,6 +136,9 @@ fn of_next(next: &Next) -> &'static str {
     match next {
         Next::RunsAlone => "runs the body",
         Next::RunsAfterTtl => "waits for up to one TTL, unless the release is repeated",
+        Next::FindsItBusy => {
+            "finds the lock busy for up to 130 s if it had been renewed, unless the release is repeated"
+        }
         Next::Overlaps => "**runs the body at the same time**",
         Next::Replays => "gets the stored result",
         Next::Unknown => "finds an unknown outcome",

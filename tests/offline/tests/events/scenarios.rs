@@ -1,6 +1,6 @@
 //! The columns of the table: each event happens to a first caller, and then a caller on another machine repeats the call.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{cell::Cell, collections::BTreeSet, time::Duration};
 
 use tairlock::testing::{self, Fault, TestStore};
 use tokio::{spawn, task::JoinHandle, time::sleep};
@@ -14,6 +14,7 @@ use crate::{
 pub(crate) const CROWD: u32 = 1_000;
 const SECOND: Duration = Duration::from_secs(1);
 const ROUND_TRIP: Duration = Duration::from_millis(2);
+const GROWN_TTL: Duration = Duration::from_secs(130);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
@@ -59,14 +60,13 @@ struct Scene {
     first: Machine,
     second: Machine,
     body: Body,
+    has_lost_release: Cell<bool>,
 }
 
 impl Scene {
     fn new(feature: Feature, driver: Driver, event: Event) -> Self {
-        let (store, confirms) = (
-            TestStore::with_tokio_time(),
-            matches!(event, Event::Failover { confirms: true } | Event::ConfirmedFailoverThenPanic),
-        );
+        let store = TestStore::with_tokio_time();
+        let confirms = event != Event::Failover { confirms: false };
         let [first, second] =
             ["first", "second"].map(|name| Machine::new(&store, name, driver, confirms));
         let mut body = first.body(match event {
@@ -78,7 +78,7 @@ impl Scene {
         });
         body.panics = event.panics();
         store.replicate();
-        Self { feature, store, first, second, body }
+        Self { feature, store, first, second, body, has_lost_release: Cell::default() }
     }
 
     fn call(&self, nth: u32) -> JoinHandle<Caller> {
@@ -135,6 +135,7 @@ impl Scene {
                 let call = self.begin().await;
                 sleep(step * 5 * SECOND).await;
                 store.fail_over();
+                self.has_lost_release.set(call.is_finished());
                 call
             }
             (Event::Crowd, 0) => return Some(self.crowd().await),
@@ -162,7 +163,8 @@ impl Scene {
                 self.repeat(first).await
             }
         };
-        sleep(15 * SECOND).await;
+        // Only a release that the failover has lost may take as long as a grown TTL.
+        sleep(if self.has_lost_release.get() { GROWN_TTL } else { 15 * SECOND }).await;
         self.store.assert_all_released();
         Outcome(caller, self.body.count(), next)
     }
@@ -190,6 +192,7 @@ impl Scene {
         let next = match (second, &body.runs()[..]) {
             (Caller::Success, []) => Next::Replays,
             (Caller::OutcomeUnknown, []) => Next::Unknown,
+            (Caller::Busy, []) => Next::FindsItBusy,
             (Caller::Success, [run])
                 if earlier.iter().any(|it| it.began < run.ended && run.began < it.ended) =>
             {

@@ -4,7 +4,7 @@ use crate::{
     features::Feature,
     outcome::{
         Caller::{Closed, Lost, LostByClose, Nothing, Panic, Success, Unreachable},
-        Next::{Overlaps, Reads, Replays, RunsAfterTtl, RunsAlone, Unknown},
+        Next::{FindsItBusy, Overlaps, Reads, Replays, RunsAfterTtl, RunsAlone, Unknown},
         Outcome, Runs,
     },
     scenarios::{CROWD, Event},
@@ -68,7 +68,7 @@ pub(crate) fn row(feature: Feature) -> Row {
             failover: vec![Outcome(Lost, INTERRUPTED, Overlaps), Outcome(Success, ONCE, RunsAlone)],
             confirmed_failover: vec![
                 Outcome(Success, ONCE, RunsAlone),
-                Outcome(Success, ONCE, RunsAfterTtl),
+                Outcome(Success, ONCE, FindsItBusy),
             ],
             confirmed_failover_then_panic: vec![Outcome(Panic, INTERRUPTED, RunsAlone)],
             crowd: vec![Outcome(Success, EACH, RunsAlone)],

@@ -12,16 +12,21 @@ macro_rules! calls {
 
             const TTL: Duration = Duration::from_secs(600);
 
-            pub(in crate::settings) fn configure(builder: ClientBuilder, setting: Option<Setting>) -> ClientBuilder {
+            /// Returns `builder` with `setting` if that `is_set`, and otherwise without its effect.
+            pub(in crate::settings) fn configure(builder: ClientBuilder, setting: Setting, is_set: bool) -> ClientBuilder {
                 match setting {
-                    Some(Setting::Prefix) => builder.prefix(PREFIX),
-                    Some(Setting::Label) => builder.label(LABEL),
-                    Some(Setting::ResponseTimeout) => builder.response_timeout(TIMEOUT),
-                    Some(Setting::FenceRetention) => builder.fence_retention(RETENTION),
-                    Some(Setting::Confirm) => builder.confirm(Confirm::replicas(1)),
-                    Some(Setting::ConfirmWrites) => builder.confirm(Confirm::replicas(1)).confirm_writes(true),
-                    Some(Setting::Ttl) => builder.ttl(CLIENT_TTL),
-                    Some(Setting::ConfirmOfRun) | None => builder,
+                    _ if !is_set && !setting.confirms() => builder,
+                    Setting::Prefix => builder.prefix(PREFIX),
+                    Setting::Label => builder.label(LABEL),
+                    Setting::ResponseTimeout => builder.response_timeout(TIMEOUT),
+                    Setting::FenceRetention => builder.fence_retention(RETENTION),
+                    Setting::Ttl => builder.ttl(CLIENT_TTL),
+                    Setting::Confirm if is_set => builder.confirm(Confirm::replicas(1)),
+                    Setting::DefaultConfirm if is_set => builder,
+                    Setting::SparedWrites if is_set => builder.confirm_writes(false),
+                    Setting::Confirm | Setting::DefaultConfirm | Setting::SparedWrites | Setting::ConfirmOfRun => {
+                        builder.confirm(Confirm::none())
+                    }
                 }
             }
 

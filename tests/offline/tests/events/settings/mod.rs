@@ -32,22 +32,24 @@ const TIMEOUT: Duration = Duration::from_millis(50);
 const CLIENT_TTL: Duration = Duration::from_secs(130);
 const RETENTION: Duration = Duration::from_secs(3_600);
 
-/// Uses `feature` on a client with `setting`, and returns whether it has succeeded.
+/// Returns whether `feature` succeeds on a client that has `setting` if `is_set`.
 async fn succeeds(
     store: &TestStore,
     (feature, driver): (Feature, Driver),
-    setting: Option<Setting>,
+    setting: Setting,
+    is_set: bool,
     begin: &(dyn Fn() + Sync),
 ) -> bool {
-    let (is_in_run, confirm) = (setting == Some(Setting::ConfirmOfRun), Confirm::replicas(1));
+    let is_in_run = is_set && setting == Setting::ConfirmOfRun;
+    let confirm = Confirm::replicas(1);
     if driver == Driver::Blocking {
         let store = tairlock_sync::testing::TestStore::of_server(store.server());
-        let client = store.machine_with("a", |it| blocking::configure(it, setting));
+        let client = store.machine_with("a", |it| blocking::configure(it, setting, is_set));
         let call = || Ok::<_, Error>(blocking::call(feature, &client, begin).is_ok());
         let run = client.once("outer").confirm(confirm).ttl(RETENTION);
         return store.run(|| if is_in_run { run.run(|_| call()) } else { call() }).unwrap();
     }
-    let client = store.machine_with("a", |it| asynchronous::configure(it, setting));
+    let client = store.machine_with("a", |it| asynchronous::configure(it, setting, is_set));
     let call = Box::pin(async {
         if feature != Feature::Request {
             return Ok::<_, Error>(asynchronous::call(feature, &client, begin).await.is_ok());
@@ -75,12 +77,13 @@ async fn shows(call: (Feature, Driver), setting: Setting, is_set: bool) -> bool 
                 Fault::refused(BackendErrorKind::Permission).during(Operation::Release).always(),
             ),
             Setting::ResponseTimeout => server.inject(Fault::slow(TIMEOUT * 2)),
-            Setting::Confirm | Setting::ConfirmWrites | Setting::ConfirmOfRun => {
-                server.set_replicas(0)
-            }
+            Setting::Confirm
+            | Setting::DefaultConfirm
+            | Setting::SparedWrites
+            | Setting::ConfirmOfRun => server.set_replicas(0),
         }
     };
-    let has_succeeded = succeeds(&store, call, is_set.then_some(setting), &begin).await;
+    let has_succeeded = succeeds(&store, call, setting, is_set, &begin).await;
     let sent = store.history().split_off(*earlier.get().unwrap());
     let is_grant = |it: &&Entry| matches!(it.operation, Operation::Acquire | Operation::Resume);
     match (setting, sent.iter().find(is_grant)) {
@@ -104,7 +107,13 @@ async fn shows(call: (Feature, Driver), setting: Setting, is_set: bool) -> bool 
             let left = server.store().execute(&Op::QueryTtl { key: fence_key(&grant.key) });
             matches!(left, Ok(Response::Ttl(Some(left))) if left < RETENTION * 2)
         }
-        (Setting::Confirm | Setting::ConfirmWrites | Setting::ConfirmOfRun, _) => !has_succeeded,
+        (
+            Setting::Confirm
+            | Setting::DefaultConfirm
+            | Setting::SparedWrites
+            | Setting::ConfirmOfRun,
+            _,
+        ) => !has_succeeded,
     }
 }
 
