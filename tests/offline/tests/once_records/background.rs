@@ -114,7 +114,9 @@ async fn unconfirmed_end_restores_no_forgotten_result() {
         Outcome::Ok(7)
     };
     store.run(once.run(body)).await.unwrap();
-    assert!(store.run(store.machine("operator").once::<u32>("k").forget()).await.unwrap());
+    // The operator's client goes on without the replica, while that of the run still waits for it.
+    let operator = store.machine("operator").once::<u32>("k").confirm(Confirm::degrading(1));
+    assert!(store.run(operator.forget()).await.unwrap());
     store.set_replicas(1);
     store.advance(secs(5)).await;
     assert_eq!(next_caller(&store).await.unwrap(), 99);

@@ -45,6 +45,7 @@ async fn run_without_a_replica_for_its_whole_wait_leaves_nothing() {
         let refused = call.await.unwrap();
         assert!(matches!(refused, Err(Error::NotReplicated { acked: 0, .. })), "{refused:?}");
         store.assert_released("k");
+        store.set_replicas(1);
         assert_eq!(next_caller(&store).await.unwrap(), 99);
     }
 }
@@ -63,6 +64,7 @@ async fn close_ends_the_retries_of_begun() {
     store.run(client.close()).await;
     store.advance(secs(3)).await;
     assert!(call.is_finished() && call.await.unwrap().is_err());
+    store.set_replicas(1);
     assert_eq!(next_caller(&store).await.unwrap(), 99);
 }
 
@@ -85,5 +87,6 @@ async fn degrading_run_waits_for_the_grace_period_and_then_has_one_copy() {
     store.assert_released("other");
     assert_eq!(next_caller(&store).await.unwrap(), 7);
     store.fail_over();
+    store.set_replicas(1);
     assert_eq!(next_caller(&store).await.unwrap(), 99);
 }

@@ -239,6 +239,7 @@ async fn begun_that_no_replica_has_is_undone_and_runs_no_body() {
         store.advance(secs(20)).await;
         let refused = call.await.unwrap();
         assert!(matches!(refused, Err(Error::NotReplicated { acked: 0, .. })), "{refused:?}");
+        store.set_replicas(1);
         assert_eq!(next_caller(&store).await.unwrap(), 99);
     }
 }

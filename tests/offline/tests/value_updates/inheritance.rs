@@ -30,7 +30,7 @@ async fn survives(store: &TestStore, wallet: Versioned<i64>) -> Result<bool, Err
 #[tokio::test]
 async fn only_writes_of_the_body_through_its_client_inherit() {
     let (store, client) = confirming(false);
-    let other = store.machine_with("b", |it| it.confirm(BY_ONE));
+    let other = store.machine_with("b", |it| it.confirm(BY_ONE).confirm_writes(false));
     let made_outside = wallet(&client);
     let body = async |_| {
         assert!(survives(&store, made_outside.clone()).await?);

@@ -1,7 +1,8 @@
 //! Each option that bears on safety takes effect, on each builder and attribute that has it.
 //!
 //! The cases are compiled twice, for the async and for the blocking client. `call!` completes a
-//! call of that client, and `functions!` defines functions of its kind.
+//! call of that client, `run!` does so while the clock moves, and `functions!` defines functions of
+//! its kind.
 
 #![allow(clippy::duplicate_mod, reason = "both clients meet the same cases")]
 
@@ -23,6 +24,12 @@ mod asynchronous {
         };
     }
 
+    macro_rules! run {
+        ($store:expr, $call:expr) => {
+            $store.run($call).await
+        };
+    }
+
     macro_rules! functions {
         ($($(#[$($meta:tt)*])* fn $name:ident $arguments:tt -> $output:ty { $($body:tt)* })*) => {
             $($(#[$($meta)*])* async fn $name $arguments -> $output { $($body)* })*
@@ -31,6 +38,7 @@ mod asynchronous {
 
     mod constants;
     mod locks;
+    mod replicas;
     mod runs;
     mod several;
     mod values;
@@ -46,6 +54,12 @@ mod blocking {
         };
     }
 
+    macro_rules! run {
+        ($store:expr, $call:expr) => {
+            $store.run(|| $call)
+        };
+    }
+
     macro_rules! functions {
         ($($function:tt)*) => {
             $($function)*
@@ -54,6 +68,7 @@ mod blocking {
 
     mod constants;
     mod locks;
+    mod replicas;
     mod runs;
     mod several;
     mod values;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::api::{
-    Client, Error, Lease, Values, optimistic_retry,
+    Client, Confirm, Error, Lease, Values, optimistic_retry,
     testing::{Fault, TestStore},
 };
 use crate::{
@@ -94,7 +94,7 @@ async fn guarded_update_needs_its_lock() {
         let store = TestStore::new();
         let client = store.client();
         store.set_replicas(1);
-        let guard = call!(client.lock("lock").acquire()).unwrap();
+        let guard = call!(client.lock("lock").confirm(Confirm::none()).acquire()).unwrap();
         store.fail_over();
         let refused = update(way, &client, guard.lease()).await;
         assert!(matches!(refused, Err(Error::Lost { .. })), "{way:?}: {refused:?}");
