@@ -200,5 +200,5 @@ pub(super) async fn ask(
         replicas.listing_hangups.record(replies.as_ref().is_err_and(BackendError::is_hangup));
     }
     let replies = replies.map_err(BackendError::into_unsent)?;
-    Ok(dialect::parse_listing(&replies))
+    Ok(replicas.parse_listing(&replies))
 }

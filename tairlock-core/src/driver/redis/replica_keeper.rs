@@ -228,7 +228,7 @@ impl<'a> ReplicaKeeper<'a> {
         let stored = StoredRecord::parse(Some(stored))?;
         let look = Look {
             at,
-            listing: dialect::parse_listing(listing)?,
+            listing: self.endpoint.replicas.parse_listing(listing)?,
             stored: stored.as_ref().and_then(|it| it.record.clone()),
             has_witness: self.endpoint.replicas.has_witness(),
             was_alone: self.endpoint.replicas.solitude().was_alone(),
