@@ -18,7 +18,7 @@ use std::{
 use serde::Serialize;
 
 pub(crate) use chains::chains;
-pub(crate) use errors::{is_wrong_type, with_flags};
+pub(crate) use errors::{OPT_OUT, in_flags, is_wrong_type, with_flags};
 pub(crate) use lock::{LockRecord, names};
 pub(crate) use once::{OnceState, OnceSummary};
 pub(crate) use progress::Progress;

@@ -12,6 +12,7 @@ mod protocol;
 mod signals;
 mod supervisor;
 mod turn;
+mod warnings;
 mod watchdog;
 mod witness;
 
@@ -20,6 +21,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use anyhow::bail;
 use rustix::process::getpid;
 use serde::Serialize;
 use signal_hook::{
@@ -32,7 +34,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::{
     arguments::{RunArguments, TargetArguments},
     exit_code,
-    output::{duration, eprint, eprint_json, is_interactive, key_field, millis, report, shown},
+    output::{
+        duration, eprint, eprint_json, is_interactive, key_field, millis, report, shown, with_flags,
+    },
 };
 use acquire::{acquire, connect, report_busy};
 pub(crate) use launcher::launch;
@@ -94,6 +98,7 @@ pub(crate) async fn run(
     if arguments.once {
         turn::check_key(arguments);
     }
+    warnings::listen();
     let began = Instant::now();
     let record = tokio::select! {
         signal = signals.interruption() => Record::interrupted(arguments, signal, began.elapsed()),
@@ -165,6 +170,9 @@ async fn run_locked(
                 true => Record::new(arguments, "skipped", 0, waited),
                 false => Record::new(arguments, "busy", arguments.busy_code, waited),
             });
+        }
+        Err(error @ Error::NotReplicated { .. }) => {
+            bail!("the command was not started: {}", with_flags(&error))
         }
         Err(error) => return Err(error.into()),
     };

@@ -15,7 +15,10 @@ use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, getpid, kill_process, set_child_subreaper, waitid,
 };
 use tairlock::{Lease, LossReason};
-use tairlock_core::time::{self, Timestamp};
+use tairlock_core::{
+    error::shortfall::Shortfall,
+    time::{self, Timestamp},
+};
 use tokio::{
     process::{Child, Command},
     time::{MissedTickBehavior, interval},
@@ -30,7 +33,7 @@ use super::{
 };
 use crate::{
     arguments::{RunArguments, VARIABLES},
-    output::{duration, millis, report, shown},
+    output::{duration, in_flags, millis, report, shown},
 };
 
 /// What became of a command. None of its processes is left.
@@ -68,6 +71,8 @@ pub(super) enum End {
 pub(super) enum Loss {
     /// The lease has ended for this reason, or was about to.
     Lease(LossReason),
+    /// No renewal has counted, because writes pause for a replica.
+    Pause(Shortfall),
     /// This process did not run for so long.
     Stopped(Duration),
 }
@@ -79,6 +84,7 @@ impl fmt::Display for Loss {
                 f.write_str("it was held for as long as --max-hold allows")
             }
             Self::Lease(reason) => reason.fmt(f),
+            Self::Pause(pause) => f.write_str(&in_flags(&pause.to_string())),
             Self::Stopped(time) => write!(
                 f,
                 "tairlock was stopped or suspended for {}, and could not renew it",
@@ -220,7 +226,12 @@ impl<'a> Supervisor<'a> {
         if self.lease.is_at_max_hold() && self.lease.valid_until() == self.deadlines.valid_until {
             return Loss::Lease(LossReason::MaxHold);
         }
-        self.stopped_for.map_or(Loss::Lease(LossReason::Unreachable), Loss::Stopped)
+        let error = self.lease.loss_error(LossReason::Unreachable);
+        match (self.stopped_for, error.key().map(Shortfall::of)) {
+            (Some(time), _) => Loss::Stopped(time),
+            (None, Some(pause @ Shortfall::Pause(_))) => Loss::Pause(pause),
+            (None, _) => Loss::Lease(LossReason::Unreachable),
+        }
     }
 
     fn is_watchdog_stopped(&self) -> bool {

@@ -1,0 +1,89 @@
+//! The library's warnings about replicas, as messages. The command line has no log.
+
+use std::{fmt, sync::Once};
+
+use tracing::{
+    Event, Level, Metadata, Subscriber,
+    field::{Field, Visit},
+    span::{Attributes, Id, Record},
+};
+
+use crate::output::{OPT_OUT, in_flags, report};
+
+/// Prints those warnings from now on. The library gives each once for each server.
+pub(super) fn listen() {
+    // Nothing else in this program sets a subscriber.
+    _ = tracing::subscriber::set_global_default(Listener { unprotected: Once::new() });
+}
+
+/// Takes the warnings that name a `server` and a `cause`, and no span.
+struct Listener {
+    /// The library warns of each primary of a cluster that cannot wait, and one line is enough.
+    unprotected: Once,
+}
+
+impl Subscriber for Listener {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        let has = |name: &&str| metadata.fields().field(name).is_some();
+        metadata.is_event()
+            && (metadata.target(), *metadata.level()) == ("tairlock", Level::WARN)
+            && ["server", "cause"].iter().all(has)
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        let mut warning = Warning::default();
+        event.record(&mut warning);
+        match warning.remedy {
+            Some(_) => report(&warning.to_string()),
+            None => self.unprotected.call_once(|| report(&warning.to_string())),
+        }
+    }
+
+    fn new_span(&self, _: &Attributes<'_>) -> Id {
+        Id::from_u64(1)
+    }
+
+    fn record(&self, _: &Id, _: &Record<'_>) {}
+
+    fn record_follows_from(&self, _: &Id, _: &Id) {}
+
+    fn enter(&self, _: &Id) {}
+
+    fn exit(&self, _: &Id) {}
+}
+
+/// A write that has not counted, or a server on which the client goes on without replicas.
+#[derive(Default)]
+struct Warning {
+    server: String,
+    cause: String,
+    /// Only a write that has not counted has one.
+    remedy: Option<String>,
+}
+
+impl Visit for Warning {
+    fn record_str(&mut self, field: &Field, value: &str) {
+        match field.name() {
+            "server" => value.clone_into(&mut self.server),
+            "cause" => self.cause = in_flags(value),
+            "remedy" => self.remedy = Some(in_flags(value)),
+            _ => {}
+        }
+    }
+
+    fn record_debug(&mut self, _: &Field, _: &dyn fmt::Debug) {}
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { server, cause, remedy } = self;
+        match remedy {
+            Some(remedy) => write!(f, "waiting for the replicas of {server}: {cause}; {remedy}"),
+            None => write!(
+                f,
+                "{server} cannot wait for replicas, so a failover can run the command twice: \
+                 {cause}; connect directly to a server that has WAIT, or accept that with {OPT_OUT}"
+            ),
+        }
+    }
+}
