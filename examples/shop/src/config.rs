@@ -3,7 +3,7 @@
 use std::{env, io, path::PathBuf, time::Duration};
 
 use clap::Parser;
-use tairlock::{Client, Confirm};
+use tairlock::Client;
 
 use crate::Bank;
 
@@ -17,14 +17,6 @@ pub struct Args {
     /// The address to listen on; port 0 is any free port.
     #[arg(long, env = "SHOP_LISTEN", default_value = "127.0.0.1:8080")]
     pub listen: String,
-    /// A fixed number of replicas that must know of a payment before the bank is called. Prefer the doctor's `TAIRLOCK_CONFIRM`,
-    /// with which payments go on after the loss of a server.
-    #[arg(long, env = "SHOP_CONFIRM")]
-    confirm: Option<u32>,
-    /// The TTL of every lock, in seconds. A failover must end within two thirds of it. The
-    /// default is `TAIRLOCK_TTL`, or else 30.
-    #[arg(long, env = "SHOP_TTL")]
-    ttl: Option<u64>,
     /// How long work in progress may take after SIGTERM, in seconds.
     #[arg(long, env = "SHOP_GRACE", default_value_t = 20)]
     grace: u64,
@@ -48,11 +40,7 @@ impl Args {
     /// # Errors
     /// If the configuration is wrong.
     pub fn client(&self) -> Result<Client, tairlock::Error> {
-        let builder = match self.confirm {
-            Some(replicas) => Client::builder().confirm(Confirm::replicas(replicas)),
-            None => Client::builder(),
-        };
-        let builder = builder.ttl(Duration::from_secs(30));
+        let builder = Client::builder();
         let builder = match &self.url {
             Some(url) => builder.url(url),
             None if env::var_os("TAIRLOCK_URL").is_some() => builder.env(),
@@ -77,12 +65,6 @@ impl Args {
 
     const fn payment(&self) -> Duration {
         Duration::from_millis(self.payment_ms)
-    }
-
-    /// The TTL of every lock.
-    #[must_use]
-    pub fn ttl(&self, client: &Client) -> Duration {
-        self.ttl.map_or(client.ttl(), Duration::from_secs)
     }
 
     /// How long work in progress may take after SIGTERM.

@@ -3,7 +3,7 @@
 use std::{env, time::Duration};
 
 use anyhow::Result;
-use tairlock::{Client, Confirm};
+use tairlock::Client;
 
 use super::requests::{Outcome, Request};
 
@@ -18,9 +18,8 @@ impl Bank {
             return Ok(Self(Client::builder().env().build_lazy()?));
         };
         let builder = Client::builder().url(url).response_timeout(Duration::from_secs(5));
-        // A client warns if it ignores the service's variables without options of its own.
-        let builder = builder.confirm(Confirm::none()).confirm_writes(false);
-        Ok(Self(builder.prefix("").ttl(Duration::from_secs(30)).build_lazy()?))
+        // Without a prefix of its own, the client would warn that it ignores the service's.
+        Ok(Self(builder.prefix("").build_lazy()?))
     }
 
     pub(crate) async fn charge(&self, request: &Request) -> Result<Outcome> {

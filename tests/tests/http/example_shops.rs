@@ -2,19 +2,23 @@
 
 use std::{fs, net::SocketAddr};
 
+use redis::Commands as _;
 use serde_json::Value;
 use tairlock::{Client, Once, OnceStatus};
-use tairlock_tests::{HANG_TIMEOUT, Server, program::Program};
+use tairlock_tests::{
+    HANG_TIMEOUT, Server, deployment::Replicated, program::Program, real_time::wait_until,
+};
 use tempfile::NamedTempFile;
 
-use crate::{services::Framework, with_timeout};
+use crate::{
+    http_client::post,
+    services::{FRAMEWORKS, Framework},
+    with_timeout,
+};
 
 pub(crate) const JSON: (&str, &str) = ("content-type", "application/json");
 
 pub(crate) const ONE_MUG: &str = r#"{"sku":"mug","quantity":1}"#;
-
-/// Lets the locks of a killed shop expire soon.
-const SHORT_TTL: (&str, &str) = ("SHOP_TTL", "5");
 
 /// A shop in a process of its own.
 pub(crate) struct ShopProcess {
@@ -28,7 +32,7 @@ impl Framework {
         let (url, payment) = (server.map(Server::url), payment_ms.to_string());
         let arguments =
             ["--listen", "127.0.0.1:0", "--payment-ms", &payment, "--report-every", "1"];
-        let mut variables = vec![("TAIRLOCK_TIMEOUT", "30s"), SHORT_TTL];
+        let mut variables = vec![("TAIRLOCK_TIMEOUT", "30s")];
         variables.extend(url.as_deref().map(|url| ("TAIRLOCK_URL", url)));
         self.start_program(&arguments, &variables)
     }
@@ -38,16 +42,15 @@ impl Framework {
         self.deploy_with(&[], url, statement, payment_ms)
     }
 
-    /// As [`Self::deploy`], with flags that override the environment.
+    /// As [`Self::deploy`], with variables that override the usual ones.
     pub(crate) fn deploy_with(
         self,
-        flags: &[&str],
+        overrides: &[(&str, &str)],
         url: &str,
         statement: &Statement,
         payment_ms: u32,
     ) -> ShopProcess {
         let variables = [
-            SHORT_TTL,
             ("TAIRLOCK_URL", url),
             ("TAIRLOCK_TIMEOUT", "30s"),
             ("SHOP_LISTEN", "127.0.0.1:0"),
@@ -56,7 +59,7 @@ impl Framework {
             ("SHOP_PAYMENT_MS", &payment_ms.to_string()),
             ("SHOP_STATEMENT", statement.0.path().to_str().expect("text")),
         ];
-        self.start_program(flags, &variables)
+        self.start_program(&[], &[&variables, overrides].concat())
     }
 
     fn start_program(self, arguments: &[&str], variables: &[(&str, &str)]) -> ShopProcess {
@@ -172,22 +175,32 @@ pub(crate) fn checkout_path(order: u64) -> String {
     format!("/orders/{order}/checkout")
 }
 
-#[test]
-fn shop_without_its_own_ttl_takes_that_of_the_client() {
-    let inherited = ("TAIRLOCK_TTL", "130s");
-    for (framework, ttls, millis) in [
-        (Framework::Axum, &[][..], "30000"),
-        (Framework::Axum, &[inherited], "130000"),
-        (Framework::Actix, &[inherited], "130000"),
-        (Framework::Actix, &[inherited, SHORT_TTL], "5000"),
-    ] {
-        let server = crate::start_server();
-        let proxy = tairlock_tests::Proxy::start(server.addr()).expect("a proxy");
-        let url = proxy.url();
-        let variables = [ttls, &[("TAIRLOCK_URL", &url), ("SHOP_REPORT_EVERY", "1")]].concat();
-        let _shop = framework.start_program(&["--listen", "127.0.0.1:0"], &variables);
-        assert!(proxy.wait_for("SET report", 1, HANG_TIMEOUT));
-        let grant = proxy.texts().into_iter().find(|it| it.starts_with("SET report ")).unwrap();
-        assert!(grant.split(' ').any(|word| word == millis), "{ttls:?}: {grant}");
-    }
+/// A TTL that the shop stated would not grow, and a pause would end its locks.
+#[tokio::test(flavor = "multi_thread")]
+async fn shop_with_only_a_url_holds_locks_that_outlast_a_pause() {
+    let check = async |framework: Framework| {
+        let servers = Replicated::start(Server::redis7, 1).expect("a replica");
+        let primary = servers.primary();
+        let ledger = Ledger::connect(primary).await;
+        ledger.create_stock(1).await;
+        let variables = [("TAIRLOCK_URL", &*primary.url()), ("TAIRLOCK_TIMEOUT", "30s")];
+        let flags = ["--listen", "127.0.0.1:0", "--payment-ms", "600000"];
+        let shop = framework.start_program(&flags, &variables);
+        let (addr, headers) = (shop.addr, [JSON, ("idempotency-key", "k")]);
+        let checkout =
+            tokio::spawn(async move { post(addr, &checkout_path(1), &headers, ONE_MUG).await });
+        ledger.wait_until_reserved("1").await;
+        let has_grown = |key: &&String| {
+            let left = primary.cli().pttl::<_, i64>(key).expect("PTTL");
+            (60_000..=130_000).contains(&left)
+        };
+        wait_until("the locks of the request, the order and the charge have grown", || {
+            let keys: Vec<String> = primary.cli().keys("*").expect("KEYS");
+            keys.iter().filter(|it| !it.starts_with("report")).filter(has_grown).count() == 3
+        });
+        checkout.abort();
+    };
+    let [axum, actix] = FRAMEWORKS.map(|framework| tokio::spawn(check(framework)));
+    axum.await.expect("axum's");
+    actix.await.expect("actix's");
 }

@@ -13,8 +13,9 @@ use crate::{
     start_server, with_timeout,
 };
 
-/// The flags of a shop that neither sweeps nor renews.
-const QUIET: [&str; 3] = ["--ttl=3600", "--sweep-every=3600", "--report-every=3600"];
+/// The variables of a shop that neither sweeps nor renews.
+const QUIET: [(&str, &str); 3] =
+    [("TAIRLOCK_TTL", "1h"), ("SHOP_SWEEP_EVERY", "3600"), ("SHOP_REPORT_EVERY", "3600")];
 
 struct World {
     server: Server,
@@ -30,8 +31,8 @@ impl World {
         Self { server, ledger, statement: Statement::new() }
     }
 
-    fn deploy(&self, framework: Framework, flags: &[&str]) -> ShopProcess {
-        framework.deploy_with(flags, &self.server.url(), &self.statement, 1)
+    fn deploy(&self, framework: Framework, overrides: &[(&str, &str)]) -> ShopProcess {
+        framework.deploy_with(overrides, &self.server.url(), &self.statement, 1)
     }
 
     async fn stock(&self) -> Value {

@@ -30,13 +30,7 @@ pub(crate) fn routes(shop: Shop, idempotency: Idempotency) -> impl FnOnce(&mut S
 ///
 /// A checkout that has begun runs to its end, even if the customer disconnects.
 #[post("/{id}/checkout")]
-#[distributed_lock(
-    key = "order:{id}",
-    using = shop.locks,
-    ttl = shop.ttl,
-    wait = 10,
-    on_cancel = finish
-)]
+#[distributed_lock(key = "order:{id}", using = shop.locks, wait = 10, on_cancel = finish)]
 async fn checkout(
     shop: Data<Shop>,
     id: Path<u64>,

@@ -28,13 +28,7 @@ pub(crate) fn routes(shop: Shop, idempotency: Idempotency) -> Router {
 /// Checks out an order, one request at a time on all instances. The second one finds the order paid.
 ///
 /// A checkout that has begun runs to its end, even if the customer disconnects.
-#[distributed_lock(
-    key = "order:{id}",
-    using = shop.locks,
-    ttl = shop.ttl,
-    wait = 10,
-    on_cancel = finish
-)]
+#[distributed_lock(key = "order:{id}", using = shop.locks, wait = 10, on_cancel = finish)]
 async fn checkout(
     State(shop): State<Shop>,
     Path(id): Path<u64>,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use redis::{InfoDict, cmd};
-use tairlock_sync::{Client, Confirm};
+use tairlock_sync::Client;
 use tairlock_tests::{
     HANG_TIMEOUT, Server, binaries::path_with_redis_cli, documented::PRODUCTION,
     real_time::wait_until, server::Builder,
@@ -14,7 +14,7 @@ use tairlock_tests::{
 
 use super::{
     customers::Customers,
-    site::{PASSWORD, Site, variables},
+    site::{PASSWORD, Site},
 };
 
 /// With this many keys, a server loads for 20 s at first. Each payment adds three keys.
@@ -50,17 +50,11 @@ fn fill(site: &Site) {
     }
 }
 
-/// Returns a client with the tutorial's variables, for the doctor and for a lock that stays held.
+/// Returns a client for the doctor, and for a lock that stays held.
 fn client(site: &Site) -> Client {
-    let [("TAIRLOCK_CONFIRM", "connected-of:2"), _, ("TAIRLOCK_TTL", "30s")] =
-        Vec::from_iter(variables())[..]
-    else {
-        panic!("the page has other variables")
-    };
     let builder =
         Client::builder().sentinel(format!("redis://:{PASSWORD}@main"), site.sentinels.urls());
-    let builder = builder.confirm(Confirm::connected_of(2)).confirm_writes(true);
-    builder.ttl(Duration::from_secs(30)).build_lazy().expect("a client")
+    builder.build_lazy().expect("a client")
 }
 
 /// Follows the page's steps for one server. After a promotion, returns how many full copies the
@@ -106,13 +100,7 @@ async fn restart_all(server: fn() -> Builder) {
         instance.stop_without_alert();
     }
     assert_eq!(full_copies, [None, None, Some(0)]);
-    // The page says that its TTL does not cover a first vote without a winner.
-    let has_split_vote = site
-        .sentinels
-        .sentinels()
-        .iter()
-        .any(|it| it.log().contains("-failover-abort-not-elected"));
-    assert!(is_held || has_split_vote, "the held lock is lost");
+    assert!(is_held, "the held lock is lost");
 }
 
 mod slow {

@@ -1,4 +1,4 @@
-//! `examples/wallet` as processes, with its own limits and only the settings of the tutorial.
+//! `examples/wallet` as processes, with its own limits and only the address of the tutorial.
 
 mod customers;
 pub(crate) mod instance;

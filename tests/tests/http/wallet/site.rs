@@ -4,8 +4,7 @@ use std::{collections::BTreeSet, fs, time::Duration};
 
 use redis::{Commands as _, cmd};
 use tairlock_tests::{
-    Proxy, Server, deployment::Sentinels, documented::PRODUCTION, proxy::Fault,
-    real_time::wait_until, server::Builder,
+    Proxy, Server, deployment::Sentinels, proxy::Fault, real_time::wait_until, server::Builder,
 };
 use tokio::task::JoinHandle;
 
@@ -13,12 +12,6 @@ use super::instance::{CENTS, Instance, top_up};
 use crate::{http_client::get, start_server, with_timeout};
 
 pub(super) const PASSWORD: &str = "change-me";
-
-/// Returns the variables that the reader of the tutorial exports, beside the address.
-pub(super) fn variables() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let line = PRODUCTION.lines().find(|line| line.starts_with("$ export TAIRLOCK_CONFIRM"));
-    line.expect("an export").split(' ').filter_map(|word| word.split_once('='))
-}
 
 pub(super) struct Site {
     pub(super) sentinels: Sentinels,
@@ -46,13 +39,11 @@ impl Site {
         if !file.exists() {
             fs::write(&file, PASSWORD).expect("a file");
         }
-        let mut variables: Vec<(&str, &str)> = variables().collect();
-        variables.extend([
+        Instance::start(&[
             ("TAIRLOCK_URL", &*url),
             ("TAIRLOCK_SENTINEL_PASSWORD_FILE", file.to_str().expect("text")),
             ("BANK_URL", &bank),
-        ]);
-        Instance::start(&variables)
+        ])
     }
 
     pub(super) fn charged(&self) -> BTreeSet<u32> {
