@@ -35,7 +35,7 @@ const INCIDENTS: [(&str, &[&str], bool); 10] = [
 
 // The alerts whose incidents need real servers, and happen in other tests.
 const DEGRADED: &str = "ConfirmationDegraded";
-pub(crate) const UNCOUNTED: &str = "ReplicaUncounted";
+pub(crate) const PAUSE: &str = "ReplicaPause";
 pub(crate) const UNHEALTHY: &str = "Unhealthy";
 pub(crate) const LISTING_FAILS: &str = "ListingFails";
 pub(crate) const MEMBER_FAILS: &str = "QuorumMemberFails";
@@ -195,16 +195,6 @@ pub(crate) fn evaluate(cases: &[Value]) {
     );
 }
 
-/// Checks that the first counts of `metric` in the `scraped` text raise `alert`.
-pub(crate) fn assert_alerts(scraped: &str, metric: &str, alert: &str) {
-    let samples = scraped.lines().filter(|it| it.starts_with(metric));
-    let samples = samples.filter_map(|it| it.split_once(' '));
-    let after: Scrape = samples.map(|(series, value)| (series.into(), value.into())).collect();
-    let at_zero: Scrape = after.keys().map(|series| (series.clone(), "0".into())).collect();
-    let checks = [(EVER, 5, &[][..]), (NOW, 6, &[alert]), (NOW, 12, &[])];
-    evaluate(&[at_zero, Scrape::new()].map(|it| case(alert, &[(&it, 6), (&after, 7)], &checks)));
-}
-
 #[tokio::test]
 async fn each_rule_fires_at_the_first_incident_and_ends_after_it() {
     recorder::listen();
@@ -214,7 +204,7 @@ async fn each_rule_fires_at_the_first_incident_and_ends_after_it() {
             "LockNotReleased",
             OVERDUE,
             DEGRADED,
-            UNCOUNTED,
+            PAUSE,
             UNHEALTHY,
             LISTING_FAILS,
             MEMBER_FAILS,

@@ -356,15 +356,25 @@ fn refusal_degradation_and_recovery_are_each_logged_once() {
     servers.link(0).cut();
     for _ in 0..2 {
         wait_until("a refusal", || {
-            client.acquire(&lock).is_err_and(|it| it.to_string().contains("grace period"))
+            client.acquire(&lock).is_err_and(|it| it.to_string().contains("writes pause"))
         });
     }
-    let long_ago = ["tairlock:replicas", "since", "0"];
-    redis::cmd("HSET").arg(&long_ago).exec(&mut servers.primary().cli()).expect("HSET");
+    crate::skip_grace_period(servers.primary(), "needed:1:600");
     grant_twice();
-    assert_eq!((logged("cause", "grace period"), logged("message", "is degraded")), (1, 1));
-    let scraped = crate::scrape::text();
-    assert!(scraped.contains("tairlock_degraded_confirmations_total 2"), "{scraped}");
+    assert_eq!((logged("cause", "writes pause"), logged("message", "is degraded")), (1, 1));
+    let degraded = || {
+        let text = crate::scrape::text();
+        let count =
+            |it: &str| it.strip_prefix("tairlock_degraded_confirmations_total ")?.parse().ok();
+        text.lines().find_map(count).unwrap_or(0_u32)
+    };
+    // The last wait of the background, which has watched the period, counts too.
+    wait_until("each grant counts once", || {
+        let before = degraded();
+        grant_twice();
+        degraded() == before + 2
+    });
+    assert_eq!(logged("message", "is degraded"), 1);
     servers.link(0).mend();
     servers.await_sync().expect("in sync");
     drop(take(&*client, &lock.clone().wait(30_000)));

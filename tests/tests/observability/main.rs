@@ -32,6 +32,7 @@ mod writes;
 use tairlock_tests::{
     HANG_TIMEOUT, Server,
     driver::{Config, Driver, LockOptions, TestClient, TestGuard},
+    real_time::wait_until,
     test_server::TestServer,
 };
 
@@ -60,6 +61,18 @@ fn client(driver: &dyn Driver, test_server: &TestServer) -> Box<dyn TestClient> 
 
 fn server() -> Server {
     Server::redis7().start().expect("a server")
+}
+
+/// Waits for a running period in this `field` of the record of replicas, and makes it an hour old.
+fn skip_grace_period(primary: &Server, field: &str) {
+    let script = "local record = redis.call('HGET', KEYS[1], ARGV[1]) or ''
+        local head, tail = record:match('^(%S+ %S+ %S+ %S+ %S+ )%d+( .*)')
+        return head and redis.call('HSET', KEYS[1], ARGV[1], head .. '3600000' .. tail)";
+    let mut skip = redis::cmd("EVAL");
+    skip.arg((script, 1, "tairlock:replicas", field));
+    wait_until("a grace period", || {
+        skip.query::<Option<u8>>(&mut primary.cli()).expect("EVAL").is_some()
+    });
 }
 
 #[track_caller]

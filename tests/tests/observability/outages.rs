@@ -1,14 +1,15 @@
-//! The alerts of an instance that gets no requests, and only checks its health or sweeps.
+//! The alerts of a pause, and of an instance that only checks its health or sweeps.
 
 use std::time::Duration;
 
 use metrics_exporter_prometheus::PrometheusBuilder;
 use tairlock_sync::{Client, Confirm, Error};
 use tairlock_tests::{HANG_TIMEOUT, Server, deployment::Replicated, real_time::wait_until};
+use tracing::Level;
 
 use crate::{
-    alerts::{EVER, LISTING_FAILS, NOW, Scrape, UNHEALTHY, case, evaluate},
-    server,
+    alerts::{EVER, LISTING_FAILS, NOW, PAUSE, Scrape, UNHEALTHY, case, evaluate},
+    recorder, scrape, server, skip_grace_period,
 };
 
 /// Runs `minute` for each of the `minutes`, and returns the scrape after each. These series have no
@@ -82,6 +83,61 @@ fn dead_replica_alerts_throughout_and_a_shutdown_never() {
         _ => {}
     });
     assert_lasts(&scrapes, UNHEALTHY, 10, 14..30);
+}
+
+/// Returns the two gauges of the replicas.
+fn gauges() -> Scrape {
+    let text = scrape::text();
+    let samples = text.lines().filter(|it| it.starts_with("tairlock_replica"));
+    samples.filter_map(|it| it.split_once(' ')).map(|(it, n)| (it.into(), n.into())).collect()
+}
+
+#[test]
+fn pause_has_one_warning_two_gauges_and_an_alert() {
+    recorder::listen();
+    let mut servers = Replicated::start(Server::redis7, 1).expect("a replica");
+    let builder = Client::builder().url(servers.primary().url()).connect_timeout(HANG_TIMEOUT);
+    let client = builder.response_timeout(HANG_TIMEOUT).build().expect("a client");
+    let lock = |wait| client.lock("paused").wait(wait).acquire().map(drop);
+    let expect = |needed: &str, pauses: &str| {
+        let gauges = gauges();
+        let found = ["tairlock_replicas_needed", "tairlock_replica_pauses"].map(|it| &gauges[it]);
+        assert_eq!(found, [needed, pauses]);
+        gauges
+    };
+    // A busy machine can delay the replica, which is a pause of its own.
+    lock(HANG_TIMEOUT).expect("a lock");
+    let before = expect("1", "0");
+    let earlier = recorder::store().events.len();
+
+    servers.replica_mut(0).kill();
+    let replica = format!("the replica {} is missing", servers.replica(0).addr());
+    let assert_explains = |text: &str| {
+        let left = text.split_once("pause for up to ").and_then(|(_, it)| it.split_once(" s more"));
+        let left: u32 = left.expect(text).0.parse().expect(text);
+        assert!(
+            left <= 60 && text.contains(&replica) && text.contains("Confirm::none()"),
+            "{text}"
+        );
+    };
+    for _ in 0..2 {
+        assert_explains(&lock(Duration::ZERO).expect_err("a pause").to_string());
+    }
+    let value = client.versioned::<u8>("paused:value").timeout(Duration::from_secs(2));
+    assert_explains(&value.overwrite(&1).expect_err("a pause").to_string());
+    client.check_health(HANG_TIMEOUT).expect("the instance stays ready");
+    let during = expect("1", "1");
+    let mut warnings = recorder::store().events[earlier..].to_vec();
+    // A call that waits for a second has a warning of its own, whatever it waits for.
+    warnings.retain(|it| it.level <= Level::WARN && it.fields["message"] != "slow wait");
+    let [warning] = &warnings[..] else { panic!("{warnings:#?}") };
+    assert_explains(&format!("{}; {}", warning.fields["cause"], warning.fields["remedy"]));
+
+    skip_grace_period(servers.primary(), "needed");
+    lock(HANG_TIMEOUT).expect("a lock");
+    let after = expect("0", "0");
+    assert_eq!(recorder::store().with_message("the grace period has ended").len(), 1);
+    assert_lasts(&[before, during, after], PAUSE, 0, 1..2);
 }
 
 #[test]

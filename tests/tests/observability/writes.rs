@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use tairlock_sync::{
-    BackendErrorKind, Client, Confirm, Error, Expiry, Values, Versioned, testing::TestStore,
-};
+use tairlock_sync::{BackendErrorKind, Client, Confirm, Error, Expiry, Values, Versioned};
 use tairlock_tests::{HANG_TIMEOUT, Server, deployment::Replicated};
 
 use crate::recorder;
@@ -16,30 +14,6 @@ fn warnings(message: &str, key: &str) -> usize {
 fn add_one(n: &mut i64) -> Result<i64, Error> {
     *n += 1;
     Ok(*n)
-}
-
-#[test]
-fn client_that_has_not_chosen_warns_at_its_first_unconfirmed_write() {
-    recorder::listen();
-    let (store, by_one) = (TestStore::new(), Confirm::replicas(1));
-    store.replicate();
-    for (key, confirm, choice, expected) in [
-        ("writes-undecided", by_one, None, 1),
-        ("writes-on", by_one, Some(true), 0),
-        ("writes-off", by_one, Some(false), 0),
-        ("writes-plain", Confirm::none(), None, 0),
-    ] {
-        let client = store.machine_with(key, |it| {
-            choice.into_iter().fold(it.confirm(confirm), |it, on| it.confirm_writes(on))
-        });
-        let value = client.versioned::<i64>(key).default(0);
-        client.once(format!("{key}:run")).run(|_| value.update(add_one)).unwrap();
-        value.clone().confirm(Confirm::none()).update(add_one).unwrap();
-        Values::new(&value).read().unwrap();
-        assert_eq!(warnings("does not cover this write", key), 0, "{key}");
-        value.update(add_one).and_then(|_| value.overwrite(&0)).unwrap();
-        assert_eq!(warnings("does not cover this write", key), expected, "{key}");
-    }
 }
 
 #[test]
