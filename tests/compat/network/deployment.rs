@@ -35,10 +35,6 @@ impl Deployment {
         self
     }
 
-    fn confirmed(self, confirm: &str) -> Self {
-        self.with("TAIRLOCK_CONFIRM", confirm).with("TAIRLOCK_CONFIRM_WRITES", 1)
-    }
-
     pub(crate) fn single(hosts: &Hosts) -> Result<Self> {
         let server = Server::redis(hosts, Host::SERVER)?;
         let url = server.url();
@@ -92,7 +88,7 @@ impl Deployment {
         }
         servers[0].await_replicas(replicas)?;
         let url = servers[0].url();
-        Ok(Self::new(servers, url).confirmed(&format!("degrading:{replicas}:60s")))
+        Ok(Self::new(servers, url))
     }
 
     /// A primary and two replicas, each with a sentinel on its machine.
@@ -110,7 +106,7 @@ impl Deployment {
         }
         let addresses = sentinels.iter().map(Server::address).collect::<Vec<_>>().join(",");
         let url = format!("redis-sentinel://{addresses}#main");
-        Ok(Self::new(servers, url).confirmed("connected-of:2"))
+        Ok(Self::new(servers, url))
     }
 
     /// Three primaries, each with its replica on the next machine.
@@ -138,7 +134,7 @@ impl Deployment {
         }
         servers[..3].iter().try_for_each(|primary| primary.await_replicas(1))?;
         let seeds = servers[..3].iter().map(Server::address).collect::<Vec<_>>().join(",");
-        Ok(Self::new(servers, format!("redis-cluster://{seeds}")).confirmed("degrading:1"))
+        Ok(Self::new(servers, format!("redis-cluster://{seeds}")))
     }
 
     /// Waits until no server has a lock. The tests name their locks `lock:…`.

@@ -22,7 +22,12 @@ async fn main() -> Result<()> {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let [url, verb, key, ref rest @ ..] = arguments[..] else { bail!("too few arguments") };
-    let builder = Client::builder().url(url).connect_timeout(LONG).response_timeout(LONG);
+    // The test sets the variable only beside the other settings of a deployment.
+    let builder = match env::var_os("TAIRLOCK_URL") {
+        Some(_) => Client::builder().env(),
+        None => Client::builder().url(url),
+    };
+    let builder = builder.connect_timeout(LONG).response_timeout(LONG);
     let builder = match (verb, rest) {
         ("charge" | "resolve", [label, ..]) => builder.label(*label),
         _ => builder,

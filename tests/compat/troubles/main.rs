@@ -20,15 +20,14 @@ use servers::{Servers, Shape};
 use table::Trouble;
 use tairlock_tests::{Server, server::Builder, targets::tair};
 
-/// The deployments, each with its `TAIRLOCK_CONFIRM`: the defaults, the plain form, and the tutorial's settings.
-const SETTINGS: [(Shape, Option<&str>); 7] = [
+/// The deployments, each with its `TAIRLOCK_CONFIRM`: the defaults, and two stated forms.
+const SETTINGS: [(Shape, Option<&str>); 6] = [
     (Shape::Endpoint, None),
+    (Shape::Sentinels, None),
     (Shape::Cluster, None),
     (Shape::Quorum, None),
     (Shape::Endpoint, Some("1")),
     (Shape::Endpoint, Some("degrading:1:60s")),
-    (Shape::Sentinels, Some("connected-of:2")),
-    (Shape::Cluster, Some("degrading:1")),
 ];
 
 const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/reliability.md");
@@ -48,9 +47,7 @@ impl Case {
             (Server::redis7, || tair(Server::redis7()));
         let mut cases = Vec::new();
         for trouble in Trouble::ALL {
-            for (shape, confirm) in
-                SETTINGS.into_iter().filter(|it| it.0.has(trouble, it.1.is_some()))
-            {
+            for (shape, confirm) in SETTINGS.into_iter().filter(|it| it.0.has(trouble)) {
                 for (family, server) in [("Redis", redis), ("Tair", tair)] {
                     let name = format!(
                         "{trouble:?} / {shape:?} / {} / {family}",
@@ -78,7 +75,7 @@ impl Case {
             // A backtrace for each error would block the executor.
             command.env("RUST_LIB_BACKTRACE", "0");
             if let Some(confirm) = self.confirm {
-                command.env("TAIRLOCK_CONFIRM", confirm).env("TAIRLOCK_CONFIRM_WRITES", "1");
+                command.env("TAIRLOCK_CONFIRM", confirm);
             }
             let mut worker = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
             let mut output = BufReader::new(worker.stdout.take().context("no pipe")?);

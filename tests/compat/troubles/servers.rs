@@ -23,16 +23,14 @@ pub(crate) enum Shape {
 
 impl Shape {
     /// Returns whether a client of such a deployment can meet `trouble`.
-    pub(crate) fn has(self, trouble: Trouble, is_confirmed: bool) -> bool {
+    pub(crate) fn has(self, trouble: Trouble) -> bool {
         match trouble {
             Trouble::SlowReplies => self != Self::Quorum,
             Trouble::SlowMember => self == Self::Quorum,
             // Sentinels and clusters choose the address that a replica follows.
-            Trouble::DistantReplica | Trouble::LaggingReplica => {
-                is_confirmed && self == Self::Endpoint
-            }
+            Trouble::DistantReplica | Trouble::LaggingReplica => self == Self::Endpoint,
             Trouble::PausedReplica | Trouble::LongPausedReplica | Trouble::RestartedReplica => {
-                is_confirmed
+                self != Self::Quorum
             }
             Trouble::BlockedExecutor | Trouble::ClosedConnections | Trouble::FlushedScripts => true,
         }

@@ -1,8 +1,8 @@
 //! The last release and this tree on one server, each as a process of `src/main.rs`.
 
-use std::{path::Path, process::Command, thread};
+use std::{collections::BTreeMap, path::Path, process::Command, thread};
 
-use tairlock_tests::Server;
+use tairlock_tests::{Server, deployment::Replicated};
 
 use crate::{
     raw, redis,
@@ -17,12 +17,24 @@ const TURNS: usize = 25;
 struct Member<'a> {
     program: &'a Path,
     url: &'a str,
+    /// The value of `TAIRLOCK_CONFIRM`, with the other settings that 0.1.15 needed to be safe.
+    confirm: Option<&'a str>,
 }
 
 impl Member<'_> {
     #[track_caller]
     fn run(self, arguments: &[&str]) -> String {
-        output(Command::new(self.program).arg(self.url).args(arguments))
+        let mut command = Command::new(self.program);
+        command.env_clear();
+        if let Some(confirm) = self.confirm {
+            command.envs([
+                ("TAIRLOCK_URL", self.url),
+                ("TAIRLOCK_CONFIRM", confirm),
+                ("TAIRLOCK_CONFIRM_WRITES", "1"),
+                ("TAIRLOCK_TTL", "130s"),
+            ]);
+        }
+        output(command.arg(self.url).args(arguments))
     }
 
     /// Returns the number that the result begins with, and the rest.
@@ -38,37 +50,54 @@ impl Member<'_> {
 fn release_and_tree_share_a_server() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../last-release");
     let released = released::build(&output(&mut Command::new(script)), "fleet-member");
+    let tree = Path::new(env!("CARGO_BIN_EXE_fleet-member"));
     for server in [redis, tair].into_iter().map(|start| start()) {
         let url = server.url();
-        let old = Member { program: &released, url: &url };
-        let new = Member { program: Path::new(env!("CARGO_BIN_EXE_fleet-member")), url: &url };
-        for (first, second) in [(old, new), (new, old)] {
-            values_pass(first, second);
-            transfers_pass(first, second);
-            once_records_pass(first, second);
-            described_runs_pass(first, second);
-            leases_pass(first, second);
-            leaders_pass(first, second);
-            requests_pass(first, second);
-            server.flush();
-        }
-        holders_exclude_each_other(&server, old, new);
-        contend("bank", &[old, new, old, new].map(|member| (member, "transfer")));
-        for member in [old, new] {
-            assert_eq!(member.run(&["balances", "bank"]), format!("-{0} {0}", 4 * TURNS));
-        }
-        contend("jobs", &[old, new, old, new].map(|member| (member, "once")));
-        let runs: Vec<usize> = raw(&server, &["LRANGE", "log:jobs", "0", "-1"]);
-        assert_eq!(runs, Vec::from_iter(0..TURNS), "each job runs once");
-        contend(
-            "counter",
-            &[(old, "counter"), (new, "counter"), (old, "counter"), (new, "counter")],
-        );
-        assert_eq!(
-            [old, new].map(|it| it.numbered(&["count", "counter"]).0),
-            [4 * TURNS as u64; 2]
-        );
+        let [old, new] =
+            [&released, tree].map(|program| Member { program, url: &url, confirm: None });
+        share(&server, old, new);
     }
+
+    let servers = Replicated::start(Server::redis7, 1).expect("a replica");
+    let (primary, url) = (servers.primary(), servers.primary().url());
+    let new = Member { program: tree, url: &url, confirm: None };
+    let plain = Member { program: &released, ..new };
+    let stated = Member { confirm: Some("degrading:1:60s"), ..plain };
+    for old in [plain, stated] {
+        primary.flush();
+        share(primary, old, new);
+    }
+    // All three at once, and a new client that still has the settings of the old ones.
+    let members = [plain, stated, new, Member { program: tree, ..stated }];
+    contend("all", &members.map(|member| (member, "fenced")));
+    assert_exclusive(primary, "all");
+    let record: BTreeMap<String, String> = raw(primary, &["HGETALL", "tairlock:replicas"]);
+    for field in ["needed", "needed:1:60"] {
+        assert!(record[field].starts_with("1 "), "{record:?}");
+    }
+}
+
+fn share(server: &Server, old: Member<'_>, new: Member<'_>) {
+    for (first, second) in [(old, new), (new, old)] {
+        values_pass(first, second);
+        transfers_pass(first, second);
+        once_records_pass(first, second);
+        described_runs_pass(first, second);
+        leases_pass(first, second);
+        leaders_pass(first, second);
+        requests_pass(first, second);
+        server.flush();
+    }
+    holders_exclude_each_other(server, old, new);
+    contend("bank", &[old, new, old, new].map(|member| (member, "transfer")));
+    for member in [old, new] {
+        assert_eq!(member.run(&["balances", "bank"]), format!("-{0} {0}", 4 * TURNS));
+    }
+    contend("jobs", &[old, new, old, new].map(|member| (member, "once")));
+    let runs: Vec<usize> = raw(server, &["LRANGE", "log:jobs", "0", "-1"]);
+    assert_eq!(runs, Vec::from_iter(0..TURNS), "each job runs once");
+    contend("counter", &[old, new, old, new].map(|member| (member, "counter")));
+    assert_eq!([old, new].map(|it| it.numbered(&["count", "counter"]).0), [4 * TURNS as u64; 2]);
 }
 
 fn values_pass(first: Member<'_>, second: Member<'_>) {
@@ -205,26 +234,31 @@ fn holders_exclude_each_other(server: &Server, old: Member<'_>, new: Member<'_>)
     ] {
         let key = format!("contended-{one}");
         contend(&key, &[(old, one), (new, one), (old, other), (new, other)]);
-        let log: Vec<String> = raw(server, &["LRANGE", &format!("log:{key}"), "0", "-1"]);
-        assert_eq!(log.len(), 4 * TURNS * 2, "{key}");
-        // In sixths of the lock.
-        let (mut inside, mut last_fence) = (0, 0);
-        for (at, line) in log.iter().enumerate() {
-            let [event, kind, fence] = line.split(' ').collect::<Vec<_>>()[..] else {
-                panic!("{line}")
-            };
-            let share = match kind {
-                "reader" | "one-of-three" => 2,
-                "two-of-three" => 4,
-                _ => 6,
-            };
-            inside += if event == "enter" { share } else { -share };
-            assert!(inside <= 6, "{key}: too many holders after {:?}", &log[..=at]);
-            if event == "enter" && ["fenced", "election"].contains(&kind) {
-                let fence: u64 = fence.parse().expect("a fence");
-                assert!(fence > last_fence, "{key}: {fence} follows {last_fence}");
-                last_fence = fence;
-            }
+        assert_exclusive(server, &key);
+    }
+}
+
+/// Checks the log of four members that have taken their turns at `key`.
+fn assert_exclusive(server: &Server, key: &str) {
+    let log: Vec<String> = raw(server, &["LRANGE", &format!("log:{key}"), "0", "-1"]);
+    assert_eq!(log.len(), 4 * TURNS * 2, "{key}");
+    // In sixths of the lock.
+    let (mut inside, mut last_fence) = (0, 0);
+    for (at, line) in log.iter().enumerate() {
+        let [event, kind, fence] = line.split(' ').collect::<Vec<_>>()[..] else {
+            panic!("{line}")
+        };
+        let share = match kind {
+            "reader" | "one-of-three" => 2,
+            "two-of-three" => 4,
+            _ => 6,
+        };
+        inside += if event == "enter" { share } else { -share };
+        assert!(inside <= 6, "{key}: too many holders after {:?}", &log[..=at]);
+        if event == "enter" && ["fenced", "election"].contains(&kind) {
+            let fence: u64 = fence.parse().expect("a fence");
+            assert!(fence > last_fence, "{key}: {fence} follows {last_fence}");
+            last_fence = fence;
         }
     }
 }

@@ -11,9 +11,14 @@ use std::{
 
 use tairlock_core::{key::slot, op::PubSubChannel};
 use tairlock_sync::{
-    DetachedLease, Key, KeyBuilder, Lock, LockGuard, LockKind, OnceStatus, ReleaseOutcome, WaitMode,
+    Confirm, DetachedLease, Key, KeyBuilder, Lock, LockGuard, LockKind, OnceStatus, ReleaseOutcome,
+    WaitMode,
 };
-use tairlock_tests::{HANG_TIMEOUT, Server, real_time::wait_until};
+use tairlock_tests::{
+    HANG_TIMEOUT, Server,
+    deployment::{Cluster, Replicated},
+    real_time::wait_until,
+};
 
 use crate::{await_waiter, builder, client, now, raw, redis, tair};
 
@@ -422,15 +427,117 @@ fn detached_leases() {
     }
 }
 
+/// Takes and releases a lock, and returns the words of the record in `field` once it has `count`.
+fn record_of_replicas(primary: &Server, lock: &Lock, field: &str, count: usize) -> Vec<String> {
+    let mut words = Vec::new();
+    wait_until("a record", || {
+        _ = lock.acquire();
+        let text = fields(primary, "billing:tairlock:replicas").remove(field).unwrap_or_default();
+        words = text.split(' ').map(str::to_owned).collect();
+        words.len() == count
+    });
+    words
+}
+
+fn term(primary: &Server) -> String {
+    raw::<redis::InfoDict>(primary, &["INFO", "replication"]).get("master_replid").expect("an ID")
+}
+
+#[test]
+fn record_of_replicas_is_written() {
+    let mut servers = Replicated::start(Server::redis7, 2).expect("replicas");
+    let client = builder(servers.primary()).prefix("billing:").build().expect("a client");
+    let lock = client.lock("k").ttl(TTL).wait(Duration::ZERO);
+    let stated = lock.clone().confirm(Confirm::degrading_after(2, TTL));
+    let locks = [(lock, "needed"), (stated, "needed:2:600")];
+    let mut members = [0, 1].map(|at| servers.replica(at).addr());
+    members.sort();
+    let head = format!("2 {} {},{} - -", term(servers.primary()), members[0], members[1]);
+    for (lock, field) in &locks {
+        let record = record_of_replicas(servers.primary(), lock, field, 6);
+        assert_eq!(record.join(" "), format!("{head} -"));
+    }
+    let week = 604_800_000;
+    let left: u64 = raw(servers.primary(), &["PTTL", "billing:tairlock:replicas"]);
+    assert!((week - 600_000..=week).contains(&left), "{left}");
+
+    servers.replica_mut(1).kill();
+    for (lock, field) in &locks {
+        let record = record_of_replicas(servers.primary(), lock, field, 9);
+        assert_eq!(record[..5].join(" "), head);
+        let [lasted, seen, best, counters] = &record[5..] else { unreachable!() };
+        assert!(lasted.parse::<u64>().expect("a number") <= 120_000);
+        assert_shape(seen, MILLIS);
+        let (syncs, connections) = counters.split_once(',').expect(counters);
+        assert_eq!((&**best, syncs), ("1", "2"));
+        connections.parse::<u64>().expect("a number");
+    }
+}
+
+#[test]
+fn record_of_replicas_is_in_the_first_slot_of_its_shard() {
+    let cluster = Cluster::start(Server::redis7).expect("a cluster");
+    let builder = tairlock_sync::Client::builder().cluster(cluster.urls()).prefix("billing:");
+    let builder = builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
+    let client = builder.build().expect("a client");
+    // The tag `3560` is in slot 0, and the tag `b` in slot 3300 of the same shard.
+    let _guard = client.lock("{b}").ttl(TTL).wait(HANG_TIMEOUT).acquire().expect("a free lock");
+    let primary = &cluster.nodes()[cluster.owner(b"{b}").expect("a primary")];
+    assert!(fields(primary, "{3560}:tairlock:replicas:billing:").contains_key("needed"));
+}
+
+#[test]
+fn stored_record_of_replicas_is_read() {
+    let servers = Replicated::start(Server::redis7, 1).expect("a replica");
+    let (primary, replica) = (servers.primary(), servers.replica(0).addr());
+    let term = term(primary);
+    let store = |text: &str| raw::<()>(primary, &["HSET", "tairlock:replicas", "needed", text]);
+    let lock = |wait| client(primary).lock("k").ttl(TTL).wait(wait).acquire().map(drop);
+    for period in ["-", "- later words", "5000 1790000000000 1 - later words"] {
+        store(&format!("2 {term} 10.0.0.7:6379,{replica} - - {period}"));
+        let error = lock(Duration::ZERO).expect_err("a pause").to_string();
+        assert!(error.contains("the replica 10.0.0.7:6379 is missing"), "{period}: {error}");
+    }
+
+    // The counters show that no replica has returned since, so this period has ended long ago.
+    store(&format!("2 {term} 10.0.0.7:6379,{replica} - - 5000 1790000000000 1 1,0"));
+    lock(Duration::from_secs(50)).expect("a lock");
+    assert_eq!(fields(primary, "tairlock:replicas")["needed"], format!("1 {term} {replica} - - -"));
+
+    // A replica that was given up does not count, although it is connected.
+    servers.link(0).stall();
+    store(&format!("0 {term} - {replica} - -"));
+    lock(Duration::from_secs(50)).expect("a lock");
+}
+
+/// Releases 0.1.5 to 0.1.15 keep these fields in the same hash.
 #[test]
 fn history_of_replicas_and_degrading_lease_keep_their_form() {
-    let server = redis();
-    let confirm = tairlock_sync::Confirm::degrading_after(1, Duration::from_secs(1));
-    let client = client(&server);
-    let guard = client.lock("k").ttl(TTL).wait(HANG_TIMEOUT).confirm(confirm).acquire().unwrap();
-    assert_eq!(guard.detach().unwrap().to_secret().split(':').nth(4), Some("r001"));
-    let history: BTreeMap<String, String> = raw(&server, &["HGETALL", "tairlock:replicas"]);
-    let fields = ["accepted", "departures", "in_sync", "run", "seen", "silent", "since", "term"];
-    assert!(history.keys().eq(fields), "{history:?}");
-    assert_shape(&history["since"], MICROS);
+    let servers = Replicated::start(Server::redis7, 1).expect("a replica");
+    let primary = servers.primary();
+    let history = [
+        ("accepted", "7"),
+        ("departures", "0"),
+        ("in_sync", "0"),
+        ("run", "bda55eb01505bf9c8d7684bcb0c1f1124f64efa9"),
+        ("seen", "1790000000000000"),
+        ("silent", "0"),
+        ("since", "1790000000000000"),
+        ("term", "806a1a6ef447307fc288b85e7065b7347a3ee17b"),
+    ];
+    for (field, value) in history {
+        raw::<()>(primary, &["HSET", "tairlock:replicas", field, value]);
+    }
+    let client = client(primary);
+    let lock = |key| client.lock(key).ttl(TTL).wait(HANG_TIMEOUT);
+    let stated = lock("stated").confirm(Confirm::degrading_after(1, Duration::from_secs(60)));
+    for (lock, confirm) in [(stated, "r001"), (lock("default"), "")] {
+        let secret = lock.acquire().expect("a free lock").detach().expect("it is held").to_secret();
+        assert_eq!(secret.split(':').nth(4), Some(confirm));
+    }
+    let mut stored = fields(primary, "tairlock:replicas");
+    for field in ["needed", "needed:1:60"] {
+        assert!(stored.remove(field).is_some_and(|it| it.starts_with("1 ")), "{field}");
+    }
+    assert_eq!(stored, history.map(|(field, value)| (field.into(), value.into())).into());
 }
