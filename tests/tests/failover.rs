@@ -53,7 +53,7 @@ fn unconfirmed_lock_has_two_holders(driver: &dyn Driver) {
     let mut deployment = pair(0);
     let (old, new) =
         (client_of(driver, deployment.primary()), client_of(driver, deployment.replica(0)));
-    let options = LockOptions::new("k").fenced();
+    let options = LockOptions::new("k").fenced().confirm(Confirm::none());
     deployment.link(0).stall();
     let first = old.acquire(&options).expect("a free lock");
     // An acquire with confirmation fails.
@@ -188,8 +188,9 @@ fn survive(driver: &dyn Driver, nth: u32, mut random: Random) -> Stats {
         at_stake = u32::from(checker.is_held());
         fail_over(&mut deployment);
         checker.dead.store(true, Ordering::Relaxed);
+        // The default would pause for the missing replica, until every former lease has ended.
         let heirs = heir
-            .acquire(&LockOptions::new("k").ttl(TTL).wait(10_000))
+            .acquire(&LockOptions::new("k").ttl(TTL).wait(10_000).confirm(Confirm::none()))
             .expect("nobody has it for ever");
         checker.grant(heirs.lease());
         drop(heirs);

@@ -1,6 +1,6 @@
 //! A cluster without failovers: keys of any bytes, batches by node, lost replies, errors and permissions.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use tairlock::{BackendErrorKind, ReleaseOutcome};
 use tairlock_core::key::slot::slot;
@@ -107,9 +107,12 @@ fn renewals_are_batched_by_node(driver: &dyn Driver) {
     let held: Vec<_> = (0..90).map(|number| take(&*client, &options(number))).collect();
     cluster.proxies().iter().for_each(tairlock_tests::Proxy::clear);
     for proxy in &cluster.proxies()[..3] {
-        // About 30 each, and again a third of the TTL later. Each renewal is followed by a read of the watched key.
+        // About 30 each, and again a third of the TTL later.
         assert!(proxy.wait_for("EVALSHA", 64, HANG_TIMEOUT), "{:?}", proxy.texts());
-        assert!(proxy.round_trips() <= 60, "one by one: {} trips", proxy.round_trips());
+        // Reads and waits for the replica follow in round trips of their own.
+        let renewals = proxy.commands().into_iter().filter(|it| it.is("EVALSHA"));
+        let batches: BTreeSet<_> = renewals.map(|it| it.round_trip).collect();
+        assert!(batches.len() <= 30, "one by one: {} batches", batches.len());
     }
     for guard in &held {
         assert_eq!(guard.lease().wait_lost(Duration::ZERO), None);

@@ -64,8 +64,9 @@ fn user_pool_confirms_on_separate_connections() {
         let pool = r2d2::Pool::builder().max_size(2).test_on_check_out(false);
         pool.build(redis.clone()).expect("a pool")
     };
-    let alone = tairlock_sync::Client::builder().pool(pool()).build().expect("a client");
-    let error = alone.lock("k").confirm(BY_ONE).try_acquire().map(drop).expect_err("confirmed");
+    let alone = tairlock_sync::Client::builder().pool(pool()).confirm(BY_ONE);
+    let alone = alone.build().expect("a client");
+    let error = alone.lock("k").try_acquire().map(drop).expect_err("confirmed");
     assert_unsupported(&error, "beside the given pool");
     assert_eq!(setup.proxy.count("SET k"), 0, "{:?}", setup.proxy.texts());
 

@@ -24,7 +24,10 @@ for_either_driver!(
 
 pub(crate) const CONFIRM: Confirm = Confirm::degrading_after(1, Duration::from_secs(600));
 const RECORD: &str = "tairlock:replicas";
-const IN_GRACE: &str = "for the whole grace period";
+/// The field of that hash for [`CONFIRM`].
+const FIELD: &str = "needed:1:600";
+const IN_GRACE: &str = "so writes pause for up to";
+const DEGRADED: &str = "0 of 1 replicas are connected";
 
 fn client_with(driver: &dyn Driver, at: Endpoint, confirm: Confirm) -> Box<dyn TestClient> {
     let confirm = Some(confirm.timeout(Duration::from_millis(50)));
@@ -49,6 +52,16 @@ pub(crate) fn await_no_replica(primary: &Server) {
         let info = cmd("INFO").arg("replication").query::<String>(&mut primary.cli());
         info.expect("INFO").contains("connected_slaves:0")
     });
+}
+
+/// Returns the words of the record of [`CONFIRM`].
+fn record(primary: &Server) -> Vec<String> {
+    let text: String = crate::send(primary, &format!("HGET {RECORD} {FIELD}"));
+    text.split(' ').map(str::to_owned).collect()
+}
+
+pub(crate) fn set_record(primary: &Server, text: &str) {
+    cmd("HSET").arg((RECORD, FIELD, text)).exec(&mut primary.cli()).expect("a record");
 }
 
 /// Changes each record that has a grace period by the Lua statement `change`, which sees the words
@@ -83,6 +96,15 @@ pub(crate) fn end_grace_period(primary: &Server) {
     change_periods(primary, "words[LASTED], words[SEEN] = 600000, now");
 }
 
+/// Ends the grace period on `primary` as soon as it has begun, and waits until `client` goes on.
+pub(crate) fn skip_pause(client: &dyn TestClient, primary: &Server) {
+    let lock = LockOptions::new("pause").ttl(600_000).wait(1_500);
+    wait_until("the pause has ended", || {
+        end_grace_period(primary);
+        client.acquire(&lock).and_then(|it| it.release()).is_ok()
+    });
+}
+
 pub(crate) fn grant(client: &dyn TestClient, key: &str) {
     _ = take(client, &LockOptions::new(key).ttl(600_000).wait(30_000)).release().expect("released");
 }
@@ -92,6 +114,16 @@ pub(crate) fn refusal(client: &dyn TestClient, key: &str) -> String {
     let error = client.acquire(&LockOptions::new(key).ttl(600_000)).map(drop).expect_err("refused");
     assert!(matches!(error, Error::NotReplicated { acked: 0, required: 1, .. }), "{error}");
     error.to_string()
+}
+
+/// Waits for a refusal with this `cause`. A client relies on its copy of the record for a second.
+#[track_caller]
+pub(crate) fn await_refusal(client: &dyn TestClient, cause: &str) {
+    wait_until(cause, || {
+        let released =
+            client.acquire(&LockOptions::new("k").ttl(600_000)).and_then(|it| it.release());
+        released.is_err_and(|error| error.to_string().contains(cause))
+    });
 }
 
 #[track_caller]
@@ -127,8 +159,7 @@ fn dead_replica_counts_for_the_grace_period(driver: &dyn Driver) {
     let primary = servers.primary();
     await_no_replica(primary);
     assert_refused(&*client(driver, primary), IN_GRACE);
-    let unhealthy = first.check_health(HANG_TIMEOUT).expect_err("no replica");
-    assert!(unhealthy.to_string().contains(IN_GRACE), "{unhealthy}");
+    first.check_health(HANG_TIMEOUT).expect("a pause is no outage");
     assert_diagnosed(&*first, IN_GRACE);
     thread::scope(|scope| {
         for key in ["a", "a", "a", "b", "c"] {
@@ -139,10 +170,10 @@ fn dead_replica_counts_for_the_grace_period(driver: &dyn Driver) {
     });
 
     let second = client(driver, primary);
-    second.check_health(HANG_TIMEOUT).expect("healthy");
+    drop(take(&*second, &LockOptions::new("at once").ttl(600_000)));
     let detached = take(&*first, &LockOptions::new("job").ttl(600_000)).detach().expect("detached");
     drop(second.resume(detached.to_secret().parse().expect("a lease")).expect("resumed"));
-    assert_diagnosed(&*second, "degraded to 0 of 1 replicas");
+    assert_diagnosed(&*second, DEGRADED);
     send(primary, "CONFIG SET min-replicas-to-write 1");
     assert_diagnosed(&*second, "`min-replicas-to-write` is 1");
 }
@@ -159,17 +190,20 @@ fn replica_that_is_back_must_acknowledge_at_once() {
 #[test]
 fn replica_that_returns_and_is_promoted_unobserved_restarts_the_period() {
     for resets_counters in [false, true] {
-        let (servers, client) = degraded();
+        let (servers, earlier) = degraded();
         if resets_counters {
             // As on a server that has run for a while.
-            send(servers.primary(), &format!("HINCRBY {RECORD} accepted 1000000"));
+            let mut words = record(servers.primary());
+            words[4] += "000000";
+            set_record(servers.primary(), &words.join(" "));
             send(servers.primary(), "CONFIG RESETSTAT");
         }
         servers.link(0).mend();
         servers.await_sync().expect("in sync");
         servers.promote(0).expect("promoted");
         await_no_replica(servers.primary());
-        assert_refused(&*client, IN_GRACE);
+        assert_refused(&*client(&BlockingDriver, servers.primary()), IN_GRACE);
+        await_refusal(&*earlier, IN_GRACE);
     }
 }
 
@@ -178,28 +212,29 @@ fn silent_replica_must_be_observed_without_a_gap() {
     let servers = servers();
     let client = client(&BlockingDriver, servers.primary());
     servers.link(0).stall();
-    wait_until("the replica counts as silent", || refusal(&*client, "k").contains(IN_GRACE));
+    await_refusal(&*client, IN_GRACE);
+    let seen = || record(servers.primary())[6].parse::<u64>().expect("a time");
+    let before = seen();
     pass_grace_period(servers.primary());
+    wait_until("the client has looked after the gap", || seen() > before);
     assert_refused(&*client, IN_GRACE);
-    wait_until("two observations are close enough", || {
-        send(servers.primary(), &format!("HINCRBY {RECORD} since -600000000"));
-        client.check_health(HANG_TIMEOUT).is_ok()
-    });
+    skip_pause(&*client, servers.primary());
 }
 
 #[test]
 fn promoted_replica_counts_the_period_from_its_start() {
     let servers = servers();
+    let brief = Confirm::degrading_after(1, Duration::from_secs(1));
+    let hasty = |server: &Server| client_with(&BlockingDriver, Endpoint::Url(server.url()), brief);
     grant(&*client(&BlockingDriver, servers.primary()), "k");
+    grant(&*hasty(servers.primary()), "k");
     servers.await_sync().expect("in sync");
     wait_until("the replica is 2 s old", || {
         let info: String = cmd("INFO").query(&mut servers.replica(0).cli()).expect("INFO");
         !["0", "1"].iter().any(|age| info.contains(&format!("uptime_in_seconds:{age}\r")))
     });
     servers.promote(0).expect("promoted");
-    let brief = Confirm::degrading_after(1, Duration::from_secs(1));
-    let hasty = client_with(&BlockingDriver, Endpoint::Url(servers.replica(0).url()), brief);
-    hasty.check_health(HANG_TIMEOUT).expect("no pause");
+    drop(take(&*hasty(servers.replica(0)), &LockOptions::new("no pause").ttl(600_000)));
     assert_refused(&*client(&BlockingDriver, servers.replica(0)), IN_GRACE);
 }
 
@@ -216,12 +251,11 @@ fn all_replicas_are_required_without_evidence() {
     let proxy = Proxy::start(primary.addr()).expect("a proxy");
     proxy.answer("CLIENT", b"-ERR unknown command 'CLIENT'\r\n");
     assert_strict(&*at(proxy.url(), CONFIRM), "behind a proxy");
-    for (command, cause) in [("info", "when a replica has left"), ("role", "does not list")] {
-        send(primary, &format!("ACL SETUSER default -{command}"));
-        assert_strict(&*direct, cause);
-        send(primary, &format!("ACL SETUSER default +{command}"));
-        grant(&*direct, "k");
-    }
+    send(primary, "ACL SETUSER default -info");
+    await_refusal(&*direct, "hides its replicas");
+    assert_strict(&*direct, "hides its replicas");
+    send(primary, "ACL SETUSER default +info");
+    grant(&*direct, "k");
 }
 
 fn all_replicas_confirm_in_one_round_trip(driver: &dyn Driver) {
@@ -232,9 +266,11 @@ fn all_replicas_confirm_in_one_round_trip(driver: &dyn Driver) {
         // The fewest, because a connection is opened first, and a busy machine delays the replica.
         let counts = (0..20).filter_map(|_| {
             proxy.clear();
-            client.check_health(HANG_TIMEOUT).ok().map(|()| proxy.round_trips())
+            let guard = client.acquire(&LockOptions::new("k").ttl(600_000)).ok()?;
+            _ = guard.release().expect("released");
+            Some(proxy.round_trips())
         });
-        counts.min().expect("a check that passes")
+        counts.min().expect("a grant")
     };
     assert_eq!(round_trips(CONFIRM), round_trips(Confirm::replicas(1)));
 }
@@ -256,6 +292,6 @@ fn cluster_needs_a_replica_until_it_is_flagged(driver: &dyn Driver) {
     set_node_timeout(&cluster.nodes()[..3], 2_000);
     grant(&*client, &key);
     set_node_timeout(&cluster.nodes()[..3], 600_000);
-    wait_until("the health check passes", || client.check_health(HANG_TIMEOUT).is_ok());
-    assert_diagnosed(&*client, "degraded to 0 of 1 replicas");
+    grant(&*client, &key);
+    assert_diagnosed(&*client, DEGRADED);
 }

@@ -66,7 +66,8 @@ fn set(server: &Server, setting: &str, value: &str) {
 #[track_caller]
 fn assert_empty(server: &Server) {
     let keys: Vec<String> = redis::cmd("KEYS").arg("*").query(&mut server.cli()).expect("KEYS");
-    assert!(keys.is_empty(), "the doctor has left {keys:?}");
+    // Every client keeps the number of replicas on their primary.
+    assert!(keys.iter().all(|it| it.contains("tairlock:replicas")), "the doctor has left {keys:?}");
 }
 
 #[track_caller]
@@ -84,7 +85,7 @@ fn sound_deployment_is_reported_as_sound(driver: &dyn Driver) {
         let report = examine(driver, deployment.primary().url());
         assert!(report.is_sound(), "{report}");
         assert!(report.to_string().contains(": sound\n"), "{report}");
-        assert_finding(&report, "replication", Severity::Notice, "a failover may promote");
+        assert_finding(&report, "replication", Severity::Notice, "number of replicas is 1, and");
         assert_finding(&report, "not examined", Severity::Notice, "did not examine 1 replica");
         assert_eq!(report.about("not examined").count(), 1, "{report}");
         for subject in ["features", "waiting", "splitting"] {
@@ -140,8 +141,9 @@ fn paused_replica_is_found(driver: &dyn Driver) {
     let mut report = examine(driver, url.clone());
     wait_until("a lag of ten seconds", || {
         report = examine(driver, url.clone());
-        !report.is_sound()
+        report.to_string().contains("last replied")
     });
+    assert_finding(&report, "replication", Severity::Warning, "is 2, but the replica");
     assert_finding(&report, "replication", Severity::Warning, "last replied");
     deployment.replica_mut(1).resume();
 }
@@ -210,7 +212,6 @@ fn memory_and_single_nodes_are_examined(driver: &dyn Driver) {
 fn documented_settings_are_sound(driver: &dyn Driver) {
     let everysec = || durable(Server::valkey9).config(["appendfsync", "everysec"]);
     let deployment = Replicated::start(everysec, 1).expect("a primary and a replica");
-    set(deployment.primary(), "min-replicas-to-write", "1");
     let report = examine(driver, deployment.primary().url());
     assert!(report.is_sound(), "{report}");
     assert_finding(&report, "persistence", Severity::Notice, "once a second");

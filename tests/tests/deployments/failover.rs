@@ -296,7 +296,7 @@ fn release_after_a_failover_finds_an_earlier_token(driver: &dyn Driver) {
     deployment.await_sync().expect("in sync");
     deployment.promote(0).expect("promoted");
     assert_eq!(earlier.release().expect("release"), ReleaseOutcome::Released);
-    let lost = take(&*client, &lock);
+    let lost = take(&*client, &lock.confirm(Confirm::none()));
     name.retarget(deployment.replica(0).addr());
     demote(&deployment);
     assert_eq!(lost.release().expect("release"), ReleaseOutcome::HeldByOther);

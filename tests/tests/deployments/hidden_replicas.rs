@@ -1,6 +1,6 @@
 //! A server that hides its replicas is no proxy, and gives no evidence that one is dead.
 
-use std::{thread, time::Duration};
+use std::thread;
 
 use tairlock::{Confirm, doctor::Severity};
 use tairlock_tests::{
@@ -43,37 +43,46 @@ fn update_outlasts_the_pause_of_a_hidden_replica(driver: &dyn Driver) {
 fn refusal_to_degrade_names_the_hidden_replicas(driver: &dyn Driver) {
     for architecture in [Architecture::Standard, Architecture::Direct] {
         let instance = TairInstance::start(architecture, 0);
-        let confirm = Confirm::degrading_after(1, Duration::from_secs(1));
-        let client = confirming(driver, instance.url(), confirm);
+        let client = confirming(driver, instance.url(), "degrading:1:1s");
         let refusal = client.acquire(&LockOptions::new("k").wait(2_500)).map(drop).unwrap_err();
         let text = refusal.to_string();
-        assert!(text.contains("hides its replicas") && text.contains("plain number"), "{text}");
+        assert!(
+            text.contains("hides its replicas") && text.contains("leave `confirm` out"),
+            "{text}"
+        );
     }
 }
 
 fn doctor_counts_hidden_replicas(driver: &dyn Driver) {
+    const COUNTED: &str = "of the primary's 2 replicas";
     let instance = TairInstance::start(Architecture::Standard, 2);
     let report = |confirm| confirming(driver, instance.url(), confirm).doctor().expect("a report");
     for profile in [Profile::TairStandard, Profile::Azure, Profile::AzureManaged] {
         instance.shards[0].endpoint.set_profile(profile).expect("a profile");
-        let (low, right) = (report(ONE), report(Confirm::replicas(2)));
+        let low = report("1");
         assert_eq!(low.worst(), Some(Severity::Warning), "{low}");
-        assert!(low.to_string().contains("TAIRLOCK_CONFIRM=2 "), "{low}");
-        assert!(right.is_sound() && right.to_string().contains("provider's console"), "{right}");
+        assert!(low.to_string().contains(COUNTED), "{low}");
+        let right = report("2");
+        assert!(right.is_sound(), "{right}");
+        let unset = report("unset");
+        assert!(unset.is_sound(), "{unset}");
+        assert!(unset.to_string().contains("number of replicas is 2, and"), "{unset}");
     }
-    // Without an answer to its `WAIT`, or a connection for it, the doctor advises no number.
+    // Without an answer to its `WAIT`, or a connection for it, the doctor states no number.
     let endpoint = &instance.shards[0].endpoint;
     let faults: [fn(&Proxy); 2] = [|it| it.answer("WAIT", b"-ERR new\r\n"), |it| it.refuse(true)];
     for fault in faults {
-        let client = confirming(driver, instance.url(), Confirm::none());
+        let client = confirming(driver, instance.url(), "none");
         fault(endpoint);
         let uncounted = client.doctor().expect("a report").to_string();
-        assert!(!uncounted.contains("TAIRLOCK_CONFIRM=2 "), "{uncounted}");
+        assert!(!uncounted.contains(COUNTED), "{uncounted}");
         endpoint.heal();
     }
-    assert!(report(Confirm::none()).to_string().contains("TAIRLOCK_CONFIRM=2 "));
+    assert!(report("none").to_string().contains(COUNTED));
     (0..2).for_each(|at| instance.shards[0].servers.link(at).cut());
-    let (dead, unset) = (report(ONE), report(Confirm::none()).to_string());
+    let dead = report("1");
     assert_eq!(dead.worst(), Some(Severity::Critical), "{dead}");
-    assert!(unset.contains("provider's console") && !unset.contains("has no replica"), "{unset}");
+    let unset = report("unset").to_string();
+    assert!(unset.contains("replicas is 2") && unset.contains("writes pause"), "{unset}");
+    assert!(!unset.contains("has no replica"), "{unset}");
 }

@@ -10,7 +10,9 @@ use tairlock_tests::{
     test_server::Endpoint,
 };
 
-use crate::{add, cluster_of, for_either_driver, key_at, patient, take};
+use crate::{
+    add, cluster_of, degrading::await_no_replica, for_either_driver, key_at, patient, take,
+};
 
 for_either_driver!(node_given_as_a_url_serves_every_key);
 
@@ -65,8 +67,11 @@ fn node_given_as_a_url_serves_every_key(driver: &dyn Driver) {
 /// The caller's connection or pool leads to no other node.
 #[test]
 fn key_of_another_node_fails_at_once_if_unreachable() {
-    let cluster = cluster_of(Server::redis7);
+    let mut cluster = cluster_of(Server::redis7);
     let (own, foreign) = (key_at(&cluster, 0), key_at(&cluster, 1));
+    // Such a client cannot wait for a replica, and so refuses a node that has one.
+    cluster.nodes_mut()[3].kill();
+    await_no_replica(&cluster.nodes()[0]);
     let node = redis::Client::open(cluster.urls().remove(0)).expect("a URL");
     let wait = HANG_TIMEOUT;
     let began = Instant::now();

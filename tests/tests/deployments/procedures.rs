@@ -3,13 +3,17 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use redis::{Value, cmd};
-use tairlock_sync::{Client, Confirm, Error, ReleaseOutcome};
+use tairlock_sync::Client;
 use tairlock_tests::{
     HANG_TIMEOUT, Server,
     deployment::{Replicated, Sentinels},
+    driver::{BlockingDriver, Config, Driver as _},
     real_time::wait_until,
     tair_instance::{Architecture, TairInstance},
+    targets::tair,
 };
+
+use crate::degrading::{await_refusal, grant, skip_pause};
 
 const TTL: Duration = Duration::from_secs(600);
 
@@ -61,69 +65,32 @@ fn primary_with_a_silent_replica_stops_granting_until_it_is_back() -> anyhow::Re
     Ok(())
 }
 
-/// An operator raised the number as the doctor said, and all locks stopped with the old replica.
+/// The guide says that replicas come and go without a change to the clients.
 #[test]
-fn locks_go_on_through_the_replacement_and_the_removal_of_a_replica() -> anyhow::Result<()> {
-    const GUIDE: &str = include_str!("../../../docs/guide/deployments.md");
-    const RUNBOOK: &str = include_str!("../../../docs/guide/operations.md");
-    const CONDITION: &str = "while a replica is being replaced";
-
-    // The third replica has joined to replace the first.
-    let mut instance = TairInstance::start(Architecture::Standard, 3);
-    let hiding = instance.url();
-    let servers = &mut instance.shards[0].servers;
-    let listing = servers.primary().url();
-    let connect = |url: &str, confirm| {
-        let builder = Client::builder().url(url).confirm(confirm).ttl(TTL);
-        builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT).build()
-    };
-    let deploy = |number| {
-        anyhow::Ok([
-            connect(&hiding, Confirm::replicas(number))?,
-            connect(&listing, Confirm::replicas(number))?,
-            connect(&listing, Confirm::degrading_after(number, Duration::from_secs(60)))?,
-        ])
-    };
-    let assert_granted = |clients: &[Client]| {
-        for client in clients {
-            let guard = client.lock("k").wait(HANG_TIMEOUT).acquire().expect("a lock");
-            assert_eq!(guard.release().expect("a release"), ReleaseOutcome::Released);
-        }
-    };
-    let assert_refused = |number| {
-        let client = connect(&hiding, Confirm::replicas(number)).expect("a client");
-        let refusal = client.lock(format!("too-high:{number}")).try_acquire();
-        assert!(matches!(refusal, Err(Error::NotReplicated { .. })), "{refusal:?}");
-    };
-
-    let kept = deploy(2)?;
-    for client in &kept {
-        let report = client.doctor()?;
-        for advice in ["raise the number", "export TAIRLOCK_CONFIRM="] {
-            let finding = report.findings.iter().find(|it| it.remedy.contains(advice));
-            let text = finding.map(|it| format!("{}; {}", it.reason, it.remedy));
-            assert!(text.is_some_and(|it| it.contains(CONDITION)), "{advice}: {report}");
+fn replica_is_replaced_and_removed_with_a_url_alone() -> anyhow::Result<()> {
+    for hides_replicas in [true, false] {
+        let mut instance = TairInstance::start(Architecture::Standard, 2);
+        let hiding = instance.url();
+        let servers = &mut instance.shards[0].servers;
+        let url = if hides_replicas { hiding } else { servers.primary().url() };
+        let client = BlockingDriver.connect(&Config::patient(url))?;
+        let await_number = |number: u32| {
+            let finding = format!("the remembered number of replicas is {number}, and");
+            wait_until(&finding, || {
+                grant(&*client, "k");
+                client.doctor().expect("a report").to_string().contains(&finding)
+            });
+        };
+        await_number(2);
+        let _successor = tair(Server::redis7()).replica_of(servers.primary()).start()?;
+        await_number(3);
+        for (retired, number) in [(0, 2), (1, 1)] {
+            servers.replica_mut(retired).kill();
+            await_refusal(&*client, "so writes pause for up to");
+            skip_pause(&*client, servers.primary());
+            await_number(number);
         }
     }
-    let row = RUNBOOK.lines().find(|it| it.contains("TairlockReplicaUncounted")).expect("a row");
-    assert!(row.contains(CONDITION), "{row}");
-    assert!(GUIDE.contains(&format!("Keep the number {CONDITION}")));
-    assert_granted(&kept);
-    servers.replica_mut(0).kill();
-    assert_granted(&kept);
-    assert_refused(3);
-    for client in &kept {
-        wait_until("the doctor no longer advises a higher number", || {
-            !client.doctor().expect("a report").to_string().contains(CONDITION)
-        });
-    }
-
-    assert!(GUIDE.contains("Before you remove a replica for good, lower the number"));
-    let lowered = deploy(1)?;
-    assert_granted(&lowered);
-    servers.replica_mut(1).kill();
-    assert_granted(&lowered);
-    assert_refused(2);
     Ok(())
 }
 

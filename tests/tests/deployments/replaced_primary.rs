@@ -1,16 +1,20 @@
 //! An endpoint leads new connections to the promoted replica, while old ones stay on the replaced primary.
 
-use std::thread;
+use std::{collections::BTreeSet, thread};
 
 use tairlock_tests::{
     Proxy, Server,
     driver::{Driver, LockOptions, OnceOptions, TestClient},
+    proxy::Command,
     real_time::wait_until,
     test_server::Endpoint,
 };
 
 use crate::{
-    degrading::{CONFIRM, await_no_replica, end_grace_period, grant, pass_grace_period, refusal},
+    degrading::{
+        CONFIRM, await_no_replica, await_refusal, end_grace_period, grant, pass_grace_period,
+        refusal, set_record,
+    },
     for_either_driver, patient, push, take,
     troubles::{Relayed, value},
 };
@@ -25,6 +29,8 @@ for_either_driver!(
     dead_replica_costs_no_connection,
     alternating_endpoint_moves_no_client_back,
 );
+
+const UNREACHED: &str = "no new connection has reached this primary";
 
 /// Promotes the replica. It is older than the grace period, which begins on the replaced primary.
 fn promote(driver: &dyn Driver, it: &Relayed) {
@@ -106,7 +112,7 @@ fn probe_that_has_failed_is_repeated(driver: &dyn Driver) {
     promote(driver, &it);
     it.proxy.refuse(true);
     pass_grace_period(it.servers.primary());
-    grant(&*client, "k");
+    assert!(refusal(&*client, "k").contains(UNREACHED));
     it.proxy.retarget(it.servers.replica(0).addr());
     it.proxy.refuse(false);
     let moved = direct(driver, it.servers.replica(0)).value(&value("w"));
@@ -123,7 +129,7 @@ fn primary_that_cannot_be_compared_confirms_nothing(driver: &dyn Driver) {
     it.proxy.retarget(it.servers.replica(0).addr());
     old.answer("INFO replication", b"-BUSY Redis is busy running a script.\r\n");
     end_grace_period(it.servers.primary());
-    assert!(refusal(&*client, "k").contains("grace period"));
+    assert!(refusal(&*client, "k").contains(UNREACHED));
 }
 
 fn empty_primary_moves_no_client(driver: &dyn Driver) {
@@ -134,6 +140,8 @@ fn empty_primary_moves_no_client(driver: &dyn Driver) {
     it.proxy.retarget(empty.addr());
     refusal(&*client, "k");
     end_grace_period(it.servers.primary());
+    await_refusal(&*client, UNREACHED);
+    it.proxy.retarget(it.servers.primary().addr());
     credit(&*client);
     assert_one_connection_has_waited(&it);
 }
@@ -147,11 +155,17 @@ fn dead_replica_costs_no_connection(driver: &dyn Driver) {
         it.proxy.refuse(refuses_probes);
         let probes = || it.proxy.accepted() + it.proxy.refused();
         thread::scope(|scope| {
-            scope.spawn(|| credit(&*client));
+            let call = scope.spawn(|| credit(&*client));
             it.await_more("WAIT 1", 4);
             let before = probes();
             wait_until("another probe", || probes() > before);
             end_grace_period(it.servers.primary());
+            if refuses_probes {
+                // Each of these reads the record.
+                it.await_more("INFO commandstats", 3);
+                assert!(!call.is_finished(), "the period has ended without a probe");
+                it.proxy.refuse(false);
+            }
         });
         assert!(guard.release().expect("a release").was_held());
         let before = probes();
@@ -161,13 +175,16 @@ fn dead_replica_costs_no_connection(driver: &dyn Driver) {
     }
 }
 
+/// Counts only the connections of callers, because the watch in the background has its own.
 #[track_caller]
 fn assert_one_connection_has_waited(it: &Relayed) {
     let commands = it.proxy.commands();
-    let mut connections: Vec<_> =
-        commands.iter().filter(|it| it.is("ROLE")).map(|it| it.connection).collect();
-    connections.dedup();
-    assert_eq!(connections.len(), 1);
+    let connections = |has: fn(&Command) -> bool| -> BTreeSet<_> {
+        commands.iter().filter(|it| has(it)).map(|it| it.connection).collect()
+    };
+    let waiting = connections(|it| it.is("ROLE"));
+    let calling = connections(|it| it.words.iter().any(|word| word == b"k" || word == b"v"));
+    assert_eq!(waiting.intersection(&calling).count(), 1, "{waiting:?} {calling:?}");
 }
 
 fn alternating_endpoint_moves_no_client_back(driver: &dyn Driver) {
@@ -180,14 +197,13 @@ fn alternating_endpoint_moves_no_client_back(driver: &dyn Driver) {
     it.proxy.clear();
     it.proxy.retarget(it.servers.primary().addr());
     // The new primary begins a period of its own, in which the probes reach the old one.
-    crate::degrading::send(it.servers.replica(0), "DEL tairlock:replicas");
-    wait_until("a probe", || {
-        !refusal(&*client, "k").is_empty() && it.proxy.count("INFO replication") > 0
-    });
+    set_record(it.servers.replica(0), "1 - - - - -");
+    await_refusal(&*client, "so writes pause");
     [it.servers.primary(), it.servers.replica(0)].into_iter().for_each(end_grace_period);
+    await_refusal(&*client, UNREACHED);
+    it.proxy.retarget(it.servers.replica(0).addr());
     credit(&*client);
     assert_one_connection_has_waited(&it);
-    it.proxy.retarget(it.servers.replica(0).addr());
     grant(&*client, "k");
     pay(&*client, b"first");
     assert_survived(driver, &it);

@@ -23,7 +23,7 @@ const CALLS: usize = 12;
 
 const PERMIT: Part = Part::Permits { of: 1, count: 1 };
 
-/// The name of an operation, its round trips without and with `confirm`, and its call on a new key.
+/// The name of an operation, its round trips without and with replicas, and its call on a new key.
 type Row = (&'static str, [usize; 2], fn(&dyn TestClient, &str));
 
 const OPERATIONS: [Row; 13] = [
@@ -33,7 +33,7 @@ const OPERATIONS: [Row; 13] = [
     ("permit", [2, 2], |client, key| hold(client, &lock(key).part(PERMIT))),
     ("reader", [2, 2], |client, key| hold(client, &lock(key).part(Part::Read))),
     ("writer", [2, 2], |client, key| hold(client, &lock(key).part(Part::Write))),
-    ("three locks", [2, 4], |client, key| {
+    ("three locks", [2, 2], |client, key| {
         let all = [1, 2, 3].map(|nth| lock(&format!("{key}:{nth}")));
         client.acquire_all(&all).expect("free locks").release().expect("a release");
     }),
@@ -80,12 +80,12 @@ fn once(client: &dyn TestClient, key: &str, body: impl Fn()) {
 fn config(at: Endpoint, confirm: Option<Confirm>) -> Config {
     // The longest timeout that the default TTL of a run allows.
     let confirm = confirm.map(|it| it.timeout(Duration::from_secs(3)));
-    Config { confirm, confirms_writes: true, ..Config::patient(at) }
+    Config { confirm, ..Config::patient(at) }
 }
 
 /// Asserts the table for an async and a blocking client. A call sends one request after the other,
 /// so the sum over its connections is the number of its sequential round trips.
-fn assert_counts(proxies: &[Proxy], config: &Config) {
+fn assert_counts(proxies: &[Proxy], config: &Config, has_replicas: bool) {
     for driver in [&TokioDriver::default() as &dyn Driver, &BlockingDriver] {
         // A listener would watch the leases, which no call waits for.
         let client = driver.connect(&Config { polls: true, ..config.clone() });
@@ -98,9 +98,16 @@ fn assert_counts(proxies: &[Proxy], config: &Config) {
             });
             (name, counts.min().expect("a call"))
         });
-        let column = usize::from(config.confirm.is_some());
+        let column = usize::from(has_replicas);
         assert_eq!(counted, OPERATIONS.map(|(name, counts, _)| (name, counts[column])), "{case:?}");
     }
+}
+
+#[test]
+fn server_without_a_replica_costs_no_round_trip() {
+    let server = Server::redis7().start().expect("a server");
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    assert_counts(slice::from_ref(&proxy), &Config::patient(proxy.url()), false);
 }
 
 #[test]
@@ -109,7 +116,7 @@ fn replicas_of_a_primary_cost_no_round_trip() {
     let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
     let degrading = Confirm::degrading_after(1, Duration::from_secs(600));
     for confirm in [None, Some(Confirm::replicas(1)), Some(degrading)] {
-        assert_counts(slice::from_ref(&proxy), &config(Endpoint::Url(proxy.url()), confirm));
+        assert_counts(slice::from_ref(&proxy), &config(Endpoint::Url(proxy.url()), confirm), true);
     }
 }
 
@@ -121,21 +128,28 @@ fn replicas_under_sentinels_cost_no_round_trip() {
     let all = deployment.servers().iter().chain(deployment.sentinels());
     let ports = all.map(|it| (it.port(), it.port()));
     let ports = Some(ports.chain([(deployment.servers()[0].port(), proxy.port())]).collect());
-    assert_counts(&[proxy], &Config { ports, ..config(at, Some(Confirm::connected_of(2))) });
+    for confirm in [None, Some(Confirm::connected_of(2))] {
+        let config = Config { ports: Option::clone(&ports), ..config(at.clone(), confirm) };
+        assert_counts(slice::from_ref(&proxy), &config, true);
+    }
 }
 
 #[test]
 fn replicas_in_a_cluster_cost_no_round_trip() {
     let cluster = Cluster::proxied(Server::redis7).expect("a cluster");
     let at = Endpoint::Cluster(cluster.urls());
-    assert_counts(cluster.proxies(), &config(at, Some(Confirm::degrading(1))));
+    for confirm in [None, Some(Confirm::degrading(1))] {
+        assert_counts(cluster.proxies(), &config(at.clone(), confirm), true);
+    }
 }
 
 fn hand_over_takes_two_round_trips_and_one_for_replicas(driver: &dyn Driver) {
-    let servers = Replicated::start(Server::redis7, 1).expect("servers");
-    let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
-    let observer = crate::patient(driver, Endpoint::Url(servers.primary().url()));
-    for (confirm, expected) in [(None, 2), (Some(Confirm::replicas(1)), 3)] {
+    for (replicas, confirm, expected) in
+        [(0, None, 2), (1, None, 3), (1, Some(Confirm::replicas(1)), 3)]
+    {
+        let servers = Replicated::start(Server::redis7, replicas).expect("servers");
+        let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
+        let observer = crate::patient(driver, Endpoint::Url(servers.primary().url()));
         let config = config(Endpoint::Url(proxy.url()), confirm);
         let clients = [(); 2].map(|()| driver.connect(&config).expect("a client"));
         for lock in [lock("lock"), lock("fenced").fenced(), lock("permit").part(PERMIT)] {

@@ -88,6 +88,8 @@ fn clients_leave_a_primary_that_still_takes_writes(driver: &dyn Driver) {
         wait_until("the replica has the lock", is_copied);
 
         assert_eq!(deployment.failover().expect("another primary"), 1);
+        // Two of the clients cannot have a missing replica excused, and the old primary is none.
+        let _replica = Server::redis7().replica_of(new).start().expect("a replica");
         let fresh = connect(deployment.urls());
         for (number, client) in clients.iter().enumerate() {
             let mut keys = (0..).map(|attempt| format!("moved:{number}:{attempt}"));

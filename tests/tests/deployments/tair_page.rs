@@ -15,15 +15,13 @@ use tairlock_tidy::tables::tables;
 use crate::{for_either_driver, kind, push, take};
 
 for_either_driver!(
-    doctor_advises_the_setting_of_the_page,
+    doctor_agrees_with_the_page,
     doctor_gives_one_true_finding_behind_the_proxy,
     failover_loses_no_confirmed_call,
     locks_resume_when_a_new_replica_is_built,
 );
 
-pub(crate) const PAGE: &str = include_str!("../../../docs/guide/tair.md");
-
-const TTL: Duration = Duration::from_secs(130);
+const PAGE: &str = include_str!("../../../docs/guide/tair.md");
 
 /// Each stand-in, with its row in the page's tables.
 const INSTANCES: [(Architecture, &str); 4] = [
@@ -42,41 +40,27 @@ fn cell(instance: &str, column: &str) -> &'static str {
     found.unwrap_or_else(|| panic!("the page has no cell for {instance} and {column}"))
 }
 
-fn setting(text: &str) -> Confirm {
-    parse_confirm(&text.replace("unset", "none")).expect("a value of TAIRLOCK_CONFIRM")
+/// Returns a client with this value of `TAIRLOCK_CONFIRM`, which may be `unset`.
+pub(crate) fn confirming(driver: &dyn Driver, url: String, setting: &str) -> Box<dyn TestClient> {
+    let confirm = (setting != "unset").then(|| parse_confirm(setting).expect(setting));
+    driver.connect(&Config { confirm, ..Config::patient(url) }).expect("a client")
 }
 
-/// Returns a client whose locks and writes have `confirm`.
-pub(crate) fn confirming(
-    driver: &dyn Driver,
-    url: String,
-    confirm: Confirm,
-) -> Box<dyn TestClient> {
-    let confirms_writes = confirm != Confirm::none();
-    let config = Config { confirm: Some(confirm), confirms_writes, ..Config::patient(url) };
-    driver.connect(&config).expect("a client")
-}
-
-fn doctor_advises_the_setting_of_the_page(driver: &dyn Driver) {
+fn doctor_agrees_with_the_page(driver: &dyn Driver) {
     for (architecture, row) in INSTANCES {
         let instance = TairInstance::start(architecture, 1);
-        let verdicts = match cell(row, "Can confirm") {
-            "yes" => ["sound, and advises `1`", "sound", "warning, and advises `1`"],
-            _ => ["sound", "critical", "critical"],
+        let can_confirm = cell(row, "Can confirm") == "yes";
+        let report = confirming(driver, instance.url(), "unset").doctor().unwrap();
+        let finding = match can_confirm {
+            true => "the remembered number of replicas is 1, and",
+            false => "no client can prevent that",
         };
-        for (column, expected) in ["unset", "1", "degrading:1:60s"].into_iter().zip(verdicts) {
-            let report = confirming(driver, instance.url(), setting(column)).doctor().unwrap();
-            let verdict = match report.worst() {
-                Some(Severity::Critical) => "critical",
-                Some(Severity::Warning) => "warning",
-                _ => "sound",
-            };
-            let text = report.to_string();
-            let advice = text.split("export TAIRLOCK_CONFIRM=").nth(1);
-            let advice =
-                advice.map(|it| format!(", and advises `{}`", it.split(' ').next().unwrap()));
-            let said = format!("{verdict}{}", advice.unwrap_or_default());
-            assert_eq!(said, expected, "{architecture:?} with {column}:\n{report}");
+        assert!(report.is_sound(), "{architecture:?}: {report}");
+        assert!(report.to_string().contains(finding), "{architecture:?}: {report}");
+        for setting in ["1", "degrading:1:60s"] {
+            let report = confirming(driver, instance.url(), setting).doctor().unwrap();
+            let worst = if can_confirm { Severity::Notice } else { Severity::Critical };
+            assert_eq!(report.worst(), Some(worst), "{architecture:?} with {setting}: {report}");
         }
     }
 }
@@ -86,27 +70,12 @@ fn doctor_gives_one_true_finding_behind_the_proxy(driver: &dyn Driver) {
         [(Architecture::Proxy, "a proxy answers WAIT by itself"), (Architecture::OldProxy, "WAIT")]
     {
         let instance = TairInstance::start(architecture, 1);
-        for column in ["1", "degrading:1:60s"] {
-            let report = confirming(driver, instance.url(), setting(column)).doctor().unwrap();
+        for setting in ["1", "degrading:1:60s"] {
+            let report = confirming(driver, instance.url(), setting).doctor().unwrap();
             let serious: Vec<_> =
                 report.findings.iter().filter(|it| it.severity > Severity::Notice).collect();
             assert!(matches!(serious[..], [it] if it.reason.contains(cause)), "{report}");
             assert!(!report.to_string().contains("cluster"), "{report}");
-        }
-    }
-}
-
-#[test]
-fn doctor_prints_the_ttl_of_the_page_until_it_is_set() {
-    let instance = TairInstance::start(Architecture::Standard, 1);
-    let (line, plain) = ("export TAIRLOCK_TTL=130s", instance.shards[0].servers.primary().url());
-    assert!(PAGE.contains(line));
-    for (url, confirm) in [(instance.url(), "1"), (plain, "degrading:1:60s")] {
-        for ttl in [Duration::from_secs(10), TTL] {
-            let builder = tairlock_sync::Client::builder().url(&url).confirm(setting(confirm));
-            let builder = builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
-            let report = builder.ttl(ttl).build().unwrap().doctor().unwrap().to_string();
-            assert_eq!(report.contains(line), ttl < TTL, "{report}");
         }
     }
 }
@@ -118,7 +87,7 @@ macro_rules! attributes {
             use $crate_::{Client, distributed_lock, optimistic_retry, run_once};
 
             use super::{
-                BackendErrorKind, Confirm, Error, HANG_TIMEOUT, INSTANCES, TTL, TairInstance, cell, kind,
+                BackendErrorKind, Confirm, Error, HANG_TIMEOUT, INSTANCES, TairInstance, cell, kind,
             };
 
             #[distributed_lock(key = "lock:order:{id}", using = client, wait = "140s")]
@@ -142,20 +111,20 @@ macro_rules! attributes {
                 for (architecture, row) in INSTANCES {
                     let instance = TairInstance::start(architecture, 1);
                     let builder = || {
-                        let builder = Client::builder().url(instance.url()).ttl(TTL);
+                        let builder = Client::builder().url(instance.url());
                         builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT)
                     };
-                    let confirmed = builder().confirm(Confirm::replicas(1)).confirm_writes(true);
-                    let mut client = confirmed.build()$($await_)*.unwrap();
                     if cell(row, "Can confirm") != "yes" {
+                        let stated = builder().confirm(Confirm::replicas(1));
+                        let client = stated.build()$($await_)*.unwrap();
                         let refusals = [
                             kind(edit_order(&client, 0)$($await_)*),
                             kind(credit(&client, 0)$($await_)*),
                             kind(print_label(&client, 0, 0)$($await_)*),
                         ];
                         assert_eq!(refusals, [BackendErrorKind::Unsupported; 3]);
-                        client = builder().build()$($await_)*.unwrap();
                     }
+                    let client = builder().build()$($await_)*.unwrap();
                     for (id, call) in (0..4).flat_map(|id| [(id, 1), (id, 2)]) {
                         assert!(edit_order(&client, id)$($await_)*.unwrap());
                         assert_eq!(credit(&client, id)$($await_)*.unwrap(), 5 * call);
@@ -173,11 +142,14 @@ attributes!(in_blocking_code, tairlock_sync, test, ,);
 /// many have succeeded, and how many of those a failover then loses.
 fn served_and_lost(driver: &dyn Driver, architecture: Architecture, confirm: &str) -> (u8, u8) {
     let instance = TairInstance::start(architecture, 1);
-    let client = confirming(driver, instance.url(), setting(confirm));
+    let client = confirming(driver, instance.url(), confirm);
+    // Both rounds use the same shards, because nobody misses a hidden replica that was never seen.
     let calls = |name: &str, wait: Duration| {
-        let lock = LockOptions { wait, ..LockOptions::new(format!("lock:{name}")).ttl(600_000) };
-        let value = ValueOptions { timeout: wait, ..ValueOptions::new(format!("value:{name}")) };
-        let run = OnceOptions { wait, ..OnceOptions::new(format!("run:{name}")) };
+        let lock =
+            LockOptions { wait, ..LockOptions::new(format!("{{lock}}:{name}")).ttl(600_000) };
+        let value =
+            ValueOptions { timeout: wait, ..ValueOptions::new(format!("{{value}}:{name}")) };
+        let run = OnceOptions { wait, ..OnceOptions::new(format!("{{run}}:{name}")) };
         (
             client.acquire(&lock).map(|guard| (guard, lock)),
             client.value(&value).update_or(b"", &mut push).map(|()| value),
@@ -189,11 +161,11 @@ fn served_and_lost(driver: &dyn Driver, architecture: Architecture, confirm: &st
         shard.servers.await_sync().expect("in sync");
         shard.servers.link(0).cut();
     }
-    let after =
-        calls("after", if confirm == "none" { HANG_TIMEOUT } else { Duration::from_secs(1) });
+    let goes_on = confirm == "none" || architecture == Architecture::Proxy;
+    let after = calls("after", if goes_on { HANG_TIMEOUT } else { Duration::from_secs(1) });
     instance.fail_over();
 
-    let other = confirming(driver, instance.url(), Confirm::none());
+    let other = confirming(driver, instance.url(), "none");
     let mut are_lost = Vec::new();
     for (lock, value, run) in [before, after] {
         are_lost.extend(lock.map(|(_guard, it)| other.try_acquire(&it).unwrap().is_some()));
@@ -207,11 +179,13 @@ fn served_and_lost(driver: &dyn Driver, architecture: Architecture, confirm: &st
 fn failover_loses_no_confirmed_call(driver: &dyn Driver) {
     for (architecture, confirm, expected) in [
         (Architecture::Standard, "none", (6, 3)),
+        (Architecture::Standard, "unset", (3, 0)),
         (Architecture::Standard, "1", (3, 0)),
         (Architecture::Direct, "none", (6, 3)),
+        (Architecture::Direct, "unset", (3, 0)),
         (Architecture::Direct, "1", (3, 0)),
         (Architecture::Direct, "degrading:1", (3, 0)),
-        (Architecture::Proxy, "none", (6, 3)),
+        (Architecture::Proxy, "unset", (6, 3)),
         (Architecture::Proxy, "1", (0, 0)),
     ] {
         let found = served_and_lost(driver, architecture, confirm);
@@ -221,7 +195,7 @@ fn failover_loses_no_confirmed_call(driver: &dyn Driver) {
 
 fn locks_resume_when_a_new_replica_is_built(driver: &dyn Driver) {
     let instance = TairInstance::start(Architecture::Standard, 1);
-    let client = confirming(driver, instance.url(), Confirm::replicas(1));
+    let client = confirming(driver, instance.url(), "unset");
     let held = take(&*client, &LockOptions::new("held").ttl(130_000).wait(140_000));
     instance.fail_over();
     let stopped = client.acquire(&LockOptions::new("k").wait(3_000)).map(drop);

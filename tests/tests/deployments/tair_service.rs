@@ -1,14 +1,11 @@
 //! The sections on updates and services of the page on Tair, on a stand-in and on the test kit.
 
-use std::{
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-    time::Duration,
-};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use axum::{Router, body::Body, extract::Path, http::Request, routing::post};
 use tairlock::{
-    Client, CommandSet, Confirm, Operation,
+    Client, CommandSet, Operation,
     testing::{self, TestStore},
 };
 use tairlock_axum::{Idempotency, IdempotencyLayer, LockRejection, OnIncomplete};
@@ -19,8 +16,6 @@ use tairlock_tests::{
     targets::tair,
 };
 use tower::ServiceExt;
-
-use crate::tair_page::PAGE;
 
 #[tairlock::optimistic_retry(
     keys = ["{{{user}}}:balance", "{{{user}}}:credit:{id}"],
@@ -51,19 +46,6 @@ fn routes(client: Client) -> Router {
         Idempotency::new(client).wait(Duration::from_secs(140)).on_incomplete(OnIncomplete::Rerun);
     let layer = IdempotencyLayer::new(idempotency).global_scope();
     Router::new().route("/bonuses/{user}/{id}", post(pay_bonus)).layer(layer)
-}
-
-async fn is_ready(client: &Client, has_succeeded: &AtomicBool) -> bool {
-    let checked = client.check_health(Duration::from_secs(3)).await;
-    let checked = checked.inspect_err(|error| tracing::warn!(%error, "the health check failed"));
-    has_succeeded.fetch_or(checked.is_ok(), Relaxed);
-    has_succeeded.load(Relaxed) && checked.err().is_none_or(|error| error.is_transient())
-}
-
-#[test]
-fn probe_above_is_that_of_the_page() {
-    let code = PAGE[PAGE.find("async fn is_ready").unwrap()..].split("```").next().unwrap();
-    assert!(include_str!("tair_service.rs").contains(code), "{code}");
 }
 
 /// The mistake that the page warns of: the id is not checked.
@@ -132,7 +114,7 @@ async fn balance(client: &Client) -> u32 {
 }
 
 async fn connect(instance: &TairInstance) -> Client {
-    let builder = Client::builder().url(instance.url()).confirm(Confirm::replicas(1));
+    let builder = Client::builder().url(instance.url());
     builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT).build().await.unwrap()
 }
 
@@ -184,27 +166,23 @@ fn blocking_test_kit_loses_the_last_writer_only_as_tair() {
 }
 
 #[tokio::test]
-async fn readiness_tolerates_a_pause_after_a_success_and_never_a_proxy() {
+async fn health_check_passes_a_pause_and_a_proxy_but_no_switchover() {
     let instance = TairInstance::start(Architecture::Standard, 1);
-    let (client, shard) = (connect(&instance).await, &instance.shards[0]);
-    let has_succeeded = AtomicBool::new(false);
-    let await_readiness = async |wanted: bool| {
-        let probing = async { while is_ready(&client, &has_succeeded).await != wanted {} };
-        tokio::time::timeout(HANG_TIMEOUT, probing).await.expect("a change of readiness");
-    };
+    let client = connect(&instance).await;
+    let shard = &instance.shards[0];
+    drop(client.lock("before").wait(HANG_TIMEOUT).acquire().await.expect("a lock"));
     shard.servers.link(0).stall();
-    assert!(!is_ready(&client, &has_succeeded).await);
-    shard.servers.link(0).mend();
-    await_readiness(true).await;
+    client.lock("during").try_acquire().await.expect_err("a pause");
+    client.check_health(HANG_TIMEOUT).await.expect("a replica is missing");
 
-    shard.servers.link(0).stall();
-    assert!(is_ready(&client, &has_succeeded).await, "a replica is missing");
     shard.endpoint.answer("SET", b"-ERR READONLY you can't write against a read only instance\r\n");
-    assert!(is_ready(&client, &has_succeeded).await, "a switchover");
+    let error = client.check_health(HANG_TIMEOUT).await.expect_err("a switchover");
+    assert!(error.is_transient(), "{error}");
 
     shard.endpoint.heal();
     instance.change_to(Architecture::Proxy);
-    await_readiness(false).await;
+    drop(client.lock("behind a proxy").wait(HANG_TIMEOUT).acquire().await.expect("a lock"));
+    client.check_health(HANG_TIMEOUT).await.expect("a proxy");
 }
 
 #[tokio::test]

@@ -109,7 +109,7 @@ fn echo_is_found_whatever_else_the_proxy_answers(driver: &dyn Driver) {
 
 fn added_proxy_stops_locks_until_it_is_removed(driver: &dyn Driver) {
     let instance = TairInstance::start(Architecture::Standard, 1);
-    let client = confirming(driver, instance.url(), ONE);
+    let client = confirming(driver, instance.url(), "1");
     let run = OnceOptions::new("run");
     let ended = client.once(&run, &mut |_| {
         instance.change_to(Architecture::Proxy);
@@ -118,7 +118,7 @@ fn added_proxy_stops_locks_until_it_is_removed(driver: &dyn Driver) {
         Ok(b"paid".into())
     });
     assert_eq!(ended.expect("the result").unwrap(), b"paid");
-    let other = confirming(driver, instance.url(), Confirm::none());
+    let other = confirming(driver, instance.url(), "none");
     let replayed = other.once(&run, &mut |_| panic!("a second run"));
     assert_eq!(replayed.expect("the outcome is known").unwrap(), b"paid");
 

@@ -22,8 +22,8 @@ for_either_driver!(
     endpoint_gets_nothing_long_behind_a_wait,
     cluster_gets_nothing_long_behind_a_wait,
     sentinels_primary_gets_nothing_long_behind_a_wait,
-    history_is_updated_without_a_further_round_trip,
-    census_by_its_script_keeps_the_acknowledgement,
+    record_is_read_without_a_further_round_trip,
+    record_by_its_script_keeps_the_acknowledgement,
 );
 
 /// The bytes that every TCP connection carries in one packet.
@@ -139,15 +139,14 @@ fn sentinels_primary_gets_nothing_long_behind_a_wait(driver: &dyn Driver) {
 }
 
 /// A lock without a wait has a separate `WAIT`, whose pipeline carries the script once a second.
-fn history_is_updated_without_a_further_round_trip(driver: &dyn Driver) {
+fn record_is_read_without_a_further_round_trip(driver: &dyn Driver) {
     let servers = Replicated::start(Server::valkey9, 2).expect("servers");
     let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
     let confirm = Some(DEGRADING.timeout(HANG_TIMEOUT));
     let config = Config { confirm, ..Config::patient(Endpoint::Url(proxy.url())) };
     let client = driver.connect(&config).expect("a client");
     // A busy machine can delay a replica beyond the first `WAIT`.
-    wait_until("an update of the history in two round trips", || {
-        send(servers.primary(), "DEL tairlock:replicas");
+    wait_until("a look at the record in two round trips", || {
         proxy.clear();
         let guard = take(&*client, &LockOptions::new("k").ttl(600_000));
         let commands = proxy.commands();
@@ -156,15 +155,14 @@ fn history_is_updated_without_a_further_round_trip(driver: &dyn Driver) {
         let mut trips: Vec<_> =
             commands.iter().filter(|it| it.connection == own).map(|it| it.round_trip).collect();
         trips.dedup();
-        let exists =
-            redis::cmd("EXISTS").arg("tairlock:replicas").query(&mut servers.primary().cli());
-        exists == Ok(true) && trips.len() == 2
+        let has_looked = commands.iter().any(|it| it.connection == own && it.is("EVAL"));
+        has_looked && trips.len() == 2
     });
 }
 
 /// On Redis 7.0, the `WAIT 0` before that script no longer counts a replica that has just
 /// acknowledged. A user without `EVALSHA` then sent hundreds of waits for one lock.
-fn census_by_its_script_keeps_the_acknowledgement(driver: &dyn Driver) {
+fn record_by_its_script_keeps_the_acknowledgement(driver: &dyn Driver) {
     let servers = Replicated::start(Server::redis7, 2).expect("servers");
     let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
     send(servers.primary(), "ACL SETUSER default -evalsha");

@@ -49,8 +49,8 @@ rows! {
     no_queue: Site::single(with_user("-zadd")).logged_in(), "no queue", follow;
     no_channel: Site::single(with_user("resetchannels")).logged_in(), "the next waiter", follow;
     no_probe: Site::single(with_user("resetkeys ~*{a}*")).logged_in(), "tairlock:probe:*", follow;
-    minimum_before_degrading: Site::endpoint().with("min-replicas-to-write 1"),
-        "`degrading` needs", follow;
+    minimum_by_default: Site::endpoint().with("min-replicas-to-write 1"),
+        "refuses all writes", follow;
     minimum_beside_degrading: Site::endpoint().with("min-replicas-to-write 1").degrading(),
         "refuses all writes", follow;
     writable_as_replica: Site::endpoint().with("replica-read-only no"), "as a replica", follow;
@@ -70,7 +70,8 @@ mod elected {
     use super::*;
 
     rows! {
-        no_minimum: Site::sentinels(durable, 2), "while no replica is connected", follow;
+        no_minimum: Site::sentinels(durable, 2).confirming(Confirm::connected_of(2)),
+            "while no replica is connected", follow;
         slow_drop: Site::sentinels(durable, 2), "`repl-timeout` is 60", follow;
         no_link: Site::sentinels(|| durable().password("pw"), 2).with_replica("masterauth former")
             .reconnected(), "no link to the primary", repair_link;

@@ -14,7 +14,7 @@ use tairlock_tests::{
     test_server::Endpoint,
 };
 
-use crate::{cluster_of, send, take};
+use crate::{cluster_of, degrading::skip_pause, send, take};
 
 pub(super) fn durable() -> Builder {
     Server::redis7().config(["appendonly", "yes"])
@@ -274,6 +274,9 @@ impl Site {
                 servers.primary_mut().kill();
                 servers.promote(0).expect("a promotion");
                 self.config.endpoint = Some(Endpoint::Url(servers.replica(0).url()));
+                // The promoted server is younger than the grace period.
+                let client = BlockingDriver.connect(&self.config).expect("a client");
+                skip_pause(&*client, servers.replica(0));
                 0
             }
             Servers::Sentinels(deployment) => {
