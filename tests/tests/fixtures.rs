@@ -314,6 +314,23 @@ fn proxy_counts_commands_and_round_trips() -> Result<()> {
 }
 
 #[test]
+fn proxy_shows_the_routine_question_only_if_it_is_named() -> Result<()> {
+    let rig = Rig::new()?;
+    let mut client = rig.client()?;
+    let mut ask_behind =
+        |key: &str| redis::pipe().set(key, "v").cmd("INFO").arg("replication").exec(&mut client);
+    ask_behind("tairlock:probe:1")?;
+    rig.proxy.once("", Fault::Delay(Duration::ZERO));
+    rig.proxy.once("", Fault::Unknown);
+    ask_behind("a")?;
+    assert!(cmd("INFO").arg("replication").exec(&mut client).is_err(), "the second fault");
+    let expected = ["SET tairlock:probe:1 v", "INFO replication", "SET a v", "INFO replication"];
+    assert_eq!(rig.proxy.texts(), expected);
+    assert_eq!(["", "INFO replication"].map(|words| rig.proxy.count(words)), [4, 3]);
+    Ok(())
+}
+
+#[test]
 fn proxy_passes_split_and_large_commands() -> Result<()> {
     let rig = Rig::new()?;
     let mut socket = TcpStream::connect(rig.proxy.addr())?;

@@ -3,7 +3,7 @@
 
 use anyhow::Result;
 use tairlock::{Client, distributed_lock, optimistic_retry, run_once};
-use tairlock_tests::{HANG_TIMEOUT, LONG_TIMEOUT, Server, server::Builder};
+use tairlock_tests::{HANG_TIMEOUT, LONG_TIMEOUT, Server, deployment::Replicated, server::Builder};
 use tairlock_tidy::files::root;
 
 use crate::fairness::await_queue_length;
@@ -25,13 +25,13 @@ async fn export_orders(client: &Client, day: u64, result: u32) -> Result<u32> {
 }
 
 /// Starts `server` with the page's user in its configuration. Returns it, and the URL for that user.
-fn start_with_user(server: Builder) -> Result<(Server, String)> {
+fn start_with_user(server: fn() -> Builder, replicas: usize) -> Result<(Replicated, String)> {
     let page = std::fs::read_to_string(root().join("docs/reference/servers.md"))?;
     let block = page.split("```").find_map(|block| block.strip_prefix("text\nuser "));
     let words: Vec<_> = block.expect("an example").split_whitespace().collect();
-    let server = server.user(&words.join(" ")).start()?;
-    let url = format!("redis://{}:secret@{}/", words[0], server.addr());
-    Ok((server, url))
+    let servers = Replicated::start(|| server().user(&words.join(" ")), replicas)?;
+    let url = format!("redis://{}:secret@{}/", words[0], servers.primary().addr());
+    Ok((servers, url))
 }
 
 async fn connect(url: &str) -> Result<Client> {
@@ -41,13 +41,15 @@ async fn connect(url: &str) -> Result<Client> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn example_user_runs_the_three_attributes_without_a_refusal() -> Result<()> {
-    for server in [Server::redis7, Server::redis62, Server::redis8, Server::valkey9] {
-        let (server, url) = start_with_user(server())?;
+    let kinds = [Server::redis7, Server::redis62, Server::redis8, Server::valkey9];
+    for (kind, replicas) in kinds.into_iter().flat_map(|kind| [(kind, 0), (kind, 1)]) {
+        let (servers, url) = start_with_user(kind, replicas)?;
+        let server = servers.primary();
         let client = connect(&url).await?;
 
         let guard = client.lock("lock:order:42").fence(true).acquire().await?;
         let waiter = tokio::spawn(edit_order(connect(&url).await?, 42));
-        await_queue_length(&server, 1);
+        await_queue_length(server, 1);
         assert!(guard.release().await?.was_held());
         waiter.await??;
 

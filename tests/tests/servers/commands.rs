@@ -1,12 +1,16 @@
 //! The commands of each operation: exactly those of the design, as the server receives them.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use tairlock::ReleaseOutcome;
 use tairlock_tests::{
     Proxy, Server,
     driver::{Driver, LockOptions, Part, TestGuards},
     proxy::Command,
+    real_time::wait_until,
     server::Builder,
     targets::tair,
 };
@@ -19,6 +23,7 @@ for_each_driver!(
     hundred_renewals_take_a_single_round_trip,
     free_locks_of_all_kinds_take_a_single_round_trip,
     refused_options_are_never_sent,
+    server_without_a_replica_is_asked_in_passing,
 );
 
 /// Returns the recorded commands, without the `PING` that an async connection may send when a reply is late.
@@ -135,6 +140,25 @@ fn free_locks_of_all_kinds_take_a_single_round_trip(driver: &dyn Driver) {
             proxy.texts()
         );
     }
+}
+
+/// The default confirmation costs it no round trip, connection or key.
+fn server_without_a_replica_is_asked_in_passing(driver: &dyn Driver) {
+    let server = Server::valkey9().start().expect("a server");
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let began = Instant::now();
+    let client = patient_client_at(driver, proxy.url());
+    proxy.clear();
+    wait_until("a question for replicas", || {
+        let guard = take(&*client, &LockOptions::new("k").ttl(600_000));
+        assert_eq!(guard.release().expect("release"), ReleaseOutcome::Released);
+        proxy.count("INFO replication") > 0
+    });
+    assert!(proxy.count("INFO") as u64 <= began.elapsed().as_secs(), "one each second");
+    // These are only the commands that have not joined a pipeline. A probe has `WAIT 0`.
+    let is_for_replicas = |it: &Command| it.is("INFO") || it.is("WAIT 1");
+    assert!(!proxy.commands().iter().any(is_for_replicas), "{:?}", proxy.texts());
+    assert_eq!(redis::cmd("EXISTS").arg("tairlock:replicas").query(&mut server.cli()), Ok(false));
 }
 
 /// Invalid options are not sent, because servers react to them differently.

@@ -84,8 +84,9 @@ fn disconnected_replica_confirms_nothing(driver: &dyn Driver) {
 
 fn busy_lock_waits_for_no_replica(driver: &dyn Driver) {
     let (deployment, proxy) = pair(Server::redis7);
-    let (holder, client) = (client_at(driver, proxy.url()), client_at(driver, proxy.url()));
-    let guard = take(&*holder, &LockOptions::new("k"));
+    let holder = client_at(driver, deployment.primary().url());
+    let client = client_at(driver, proxy.url());
+    let guard = take(&*holder, &LockOptions::new("k").ttl(600_000));
     deployment.link(0).stall();
     let options = LockOptions::new("k").confirm(by_one());
     // Its connection is opened by then.

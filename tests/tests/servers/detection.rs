@@ -339,7 +339,8 @@ fn detection_works_behind_a_proxy_that_closes_connections(driver: &dyn Driver) {
         let config = Config { url, connect, ..Config::default() };
         let client = driver.connect(&config).expect("a client");
         let opened = proxy.accepted();
-        assert!(opened <= 5, "{opened} connections");
+        // A further one counts the replicas, which a proxy hides.
+        assert!(opened <= 5 + 1, "{opened} connections");
         assert_sends(&*client, &proxy, SCRIPTS);
         // What ended a connection is not sent on the next one.
         assert!(probed.iter().all(|name| proxy.count(name) == 0), "{:?}", proxy.texts());
@@ -356,7 +357,15 @@ fn command_set_is_used_without_probes(driver: &dyn Driver) {
         let (_server, proxy) = behind_proxy(server);
         let config = Config { command_set, ..Config::at(proxy.url()) };
         let client = driver.connect(&config).expect("a client");
-        assert_eq!(proxy.texts(), ["PING"], "{command_set:?}");
+        let texts = proxy.texts();
+        if command_set == CommandSet::Scripts {
+            // This set is for proxies, which may hang up at `INFO`. So `WAIT` counts the replicas.
+            let is_of_count =
+                |it: &String| it.starts_with("WAIT ") || it.contains(" 1 tairlock:replicas ");
+            assert!(texts.iter().all(|it| it == "PING" || is_of_count(it)), "{texts:?}");
+        } else {
+            assert_eq!(texts, ["PING", "INFO replication"], "{command_set:?}");
+        }
         assert_sends(&*client, &proxy, expected);
     }
 }

@@ -35,6 +35,7 @@ for_each_driver!(
     permits_work_and_confirm_is_refused_on_tair,
     release_serves_the_queue_behind_twemproxy,
     no_result_rests_on_a_replica,
+    default_waits_for_a_hidden_replica_unless_a_proxy_keeps_it_from_that,
     nil_for_a_busy_key_is_no_grant,
     no_lock_is_granted_while_scripts_are_off,
     locks_work_on_valkey_without_its_lua_module,
@@ -216,6 +217,24 @@ fn no_result_rests_on_a_replica(driver: &dyn Driver) {
     assert_eq!(clients[0].waiters(b"lost").expect("a count"), 0);
     for read in ["GET", "EXGET", "PTTL", "ZCARD"] {
         assert_eq!(hosted.proxy().count(read), 0, "{read} went to the replica");
+    }
+}
+
+fn default_waits_for_a_hidden_replica_unless_a_proxy_keeps_it_from_that(driver: &dyn Driver) {
+    let hosted = Hosted::replicated(|_| Profile::TairStandard);
+    let waiting = client_at(driver, hosted.url());
+    take(&*waiting, &LockOptions::new("confirmed"));
+    hosted.link().hold();
+    let error = refusal(&*waiting, &LockOptions::new("refused"));
+    assert!(matches!(error, Error::NotReplicated { acked: 0, required: 1, .. }), "{error}");
+
+    for profile in [Profile::Tair, Profile::TairEcho, Profile::Serverless] {
+        let proxy = Proxy::standing_in(hosted.primary().addr(), profile).expect("a proxy");
+        let (client, key) = (patient_client_at(driver, proxy.url()), format!("{profile:?}"));
+        proxy.clear();
+        increment(&*client.value(&ValueOptions::new(format!("{key}:n")))).expect("an update");
+        take(&*client, &LockOptions::new(key));
+        assert_eq!(proxy.count("WAIT 1"), 0, "{profile:?}: {:?}", proxy.texts());
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::{thread, time::Duration};
 
-use tairlock::{Confirm, LossReason, ReleaseOutcome};
+use tairlock::{BackendError, BackendErrorKind, Confirm, Error, LossReason, ReleaseOutcome};
 use tairlock_tests::{
     Server,
+    deployment::Replicated,
     documented::permissions as rules,
     driver::{Driver, LockOptions, Part, TestClient, ValueOptions},
 };
@@ -13,11 +14,12 @@ use crate::{
     HANG_TIMEOUT, client_at,
     contention::{await_tracked, delete},
     fairness::await_queue_length,
-    for_each_driver, take,
+    for_each_driver, refusal, take, try_client_at,
 };
 
 for_each_driver!(
     documented_permissions_are_enough,
+    replica_needs_only_the_permission_to_wait,
     documented_permissions_notify_a_holder,
     documented_permissions_allow_a_queue,
     documented_permissions_allow_permits,
@@ -42,10 +44,10 @@ fn fences(client: &dyn TestClient) {
 
 fn confirmation(client: &dyn TestClient) {
     let mut options = LockOptions::new("order:3");
-    options.confirm = Some(Confirm::replicas(1).timeout(Duration::from_millis(1)));
-    // There is no replica, which the server says only to a user who may ask.
-    let error = client.acquire(&options).map(drop).expect_err("no replica");
-    assert!(matches!(error, tairlock::Error::NotReplicated { .. }), "{error}");
+    options.confirm = Some(Confirm::replicas(2).timeout(Duration::from_millis(1)));
+    // There are not so many, which the server says only to a user who may ask.
+    let error = client.acquire(&options).map(drop).expect_err("too few replicas");
+    assert!(matches!(error, Error::NotReplicated { .. }), "{error}");
 }
 
 fn inspection(client: &dyn TestClient) {
@@ -58,6 +60,7 @@ fn versioned(client: &dyn TestClient) {
     let version = value.create(b"1").expect("create");
     let version = value.compare_and_set(b"2", version).expect("compare and set");
     assert!(value.read().expect("read").is_some_and(|it| it.version == version));
+    value.update(&mut |_| Ok(())).expect("an update without a change");
     let version = value.overwrite(b"3").expect("overwrite");
     value.remove(version).expect("remove");
     let both = ["order:4", "order:5:other"].map(ValueOptions::new);
@@ -76,7 +79,34 @@ fn fenced(client: &dyn TestClient) {
 }
 
 fn documented_permissions_are_enough(driver: &dyn Driver) {
-    let server = Server::redis7().start().expect("a server");
+    check_each_row(driver, &Server::redis7().start().expect("a server"), "");
+}
+
+fn replica_needs_only_the_permission_to_wait(driver: &dyn Driver) {
+    let deployment = Replicated::start(Server::redis7, 1).expect("a replica");
+    let (server, wait) = (deployment.primary(), rules("confirmation by replicas"));
+    assert_eq!(wait, "+wait");
+    check_each_row(driver, server, &wait);
+
+    let basis = ["locks", "versioned values"].map(rules).join(" ");
+    let url = url_with(server, "sees", &format!("{basis} +info"));
+    let error = try_client_at(driver, url).map(drop).expect_err("it cannot wait");
+    assert_eq!(error.backend_error().map(BackendError::kind), Some(BackendErrorKind::Permission));
+    assert!(["+wait", "Confirm::none()"].iter().all(|it| error.to_string().contains(it)), "{error}");
+
+    // This user can neither list the replica nor store its number, and still waits for it.
+    let client = client_at(driver, url_with(server, "waits", &format!("{basis} {wait}")));
+    let value = client.value(&ValueOptions::new("order:6"));
+    value.create(b"1").expect("create");
+    deployment.link(0).stall();
+    let error = refusal(&*client, &LockOptions::new("order:7"));
+    assert!(matches!(error, Error::NotReplicated { acked: 0, required: 1, .. }), "{error}");
+    deployment.link(0).mend();
+    value.overwrite(b"2").expect("a write after the pause");
+}
+
+/// Checks each row by a user that has only its rules, and these `further` ones.
+fn check_each_row(driver: &dyn Driver, server: &Server, further: &str) {
     let _held = take(&*client_at(driver, server.url()), &LockOptions::new("order:held"));
     let basis = rules("locks");
     let checks: [(&str, Check); 6] = [
@@ -90,8 +120,9 @@ fn documented_permissions_are_enough(driver: &dyn Driver) {
     for (nth, (purpose, check)) in checks.into_iter().enumerate() {
         // A lock is released by the permissions for locks, whatever it was taken with.
         let needs_locks = ["fences", "confirmation by replicas"].contains(&purpose);
-        let rules = format!("{} {}", rules(purpose), if needs_locks { &basis } else { "" });
-        check(&*client_at(driver, url_with(&server, &format!("user{nth}"), &rules)));
+        let rules =
+            format!("{} {} {further}", rules(purpose), if needs_locks { &basis } else { "" });
+        check(&*client_at(driver, url_with(server, &format!("user{nth}"), &rules)));
     }
 }
 

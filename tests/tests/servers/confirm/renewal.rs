@@ -50,7 +50,7 @@ fn other_renewals_do_not_wait_for_replica(driver: &dyn Driver) {
     let slow = take(&*client, &LockOptions::new("slow").ttl(6_600).confirm(long));
     let other = Confirm::replicas(1).timeout(Duration::from_millis(1_900));
     let slow_too = take(&*client, &LockOptions::new("slow-too").ttl(6_600).confirm(other));
-    let quick = take(&*client, &LockOptions::new("quick").ttl(1_500));
+    let quick = take(&*client, &LockOptions::new("quick").ttl(1_500).confirm(Confirm::none()));
     deployment.link(0).stall();
     proxy.clear();
     assert!(proxy.wait_for("WAIT 1 2000", 1, HANG_TIMEOUT), "{:?}", proxy.texts());

@@ -56,8 +56,8 @@ fn user_without_wait_permission_is_refused(driver: &dyn Driver) {
     let client = client_at(driver, url);
     let error = refusal(&*client, &LockOptions::new("k").confirm(by_one()));
     assert_kind(&error, BackendErrorKind::Permission);
-    assert!(error.to_string().contains("grant the user WAIT"), "{error}");
-    assert!(!exists(&server, "k"), "it was released");
+    assert!(error.to_string().contains("grant the user `+wait`"), "{error}");
+    assert!(!exists(&server, "k"), "nothing was written");
 }
 
 fn in_memory_server_is_refused(driver: &dyn Driver) {

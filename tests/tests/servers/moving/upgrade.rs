@@ -1,11 +1,11 @@
 //! An upgrade keeps the data and the held locks, and the old server accepts no further write.
 
 use redis::{Commands, Value};
-use tairlock::Confirm;
+use tairlock::{Confirm, Error};
 use tairlock_tests::{
     Server,
     deployment::TcpLink,
-    driver::{Config, Driver, LockOptions},
+    driver::{Config, Driver, LockOptions, TestClient},
     real_time::wait_until,
     server::Builder,
 };
@@ -70,6 +70,22 @@ pub(super) fn fail_over(old: &Server, new: &Server) {
     });
 }
 
+/// Checks that locks pause, and then lets the record on `primary` say that they have for an hour.
+fn skip_pause(client: &dyn TestClient, primary: &Server) {
+    let (free, mut cli) = (LockOptions::new("free"), primary.cli());
+    let error = refusal(client, &free);
+    assert!(matches!(error, Error::NotReplicated { .. }), "{error}");
+    wait_until("the pause ends", || {
+        let record: String = cli.hget("tairlock:replicas", "needed").expect("a record");
+        let mut words: Vec<_> = record.split(' ').collect();
+        if let [_, _, _, _, _, lasted, _, ..] = &mut words[..] {
+            *lasted = "3600000";
+            cli.hset::<_, _, _, ()>("tairlock:replicas", "needed", words.join(" ")).expect("HSET");
+        }
+        client.try_acquire(&free).is_ok()
+    });
+}
+
 fn upgrade_behind_an_endpoint_keeps_data_and_locks(driver: &dyn Driver) {
     for (kind, confirm) in
         [(Server::redis8(), None), (Server::valkey9(), Some(Confirm::replicas(1)))]
@@ -100,6 +116,10 @@ fn upgrade_behind_an_endpoint_keeps_data_and_locks(driver: &dyn Driver) {
         assert_eq!(sell(&*rival), b"3");
         assert!(role_says(&old, "slave"));
         old.stop();
+        if confirm.is_none() {
+            assert!(step(5).says("pause"));
+            skip_pause(&*holder, &new);
+        }
         assert_eq!(sell(&*holder), b"4");
         assert_eq!(pay(&*rival, b"second"), b"first");
         assert!(rival.try_acquire(&lock).expect("an answer").is_none());

@@ -76,7 +76,7 @@ fn under_signals(calls: impl FnOnce()) {
 
 fn confirming(url: &str) -> Client {
     let confirm = Confirm::replicas(1).timeout(LONG_TIMEOUT);
-    patient().url(url).confirm(confirm).confirm_writes(true).build_lazy().expect("a client")
+    patient().url(url).confirm(confirm).build_lazy().expect("a client")
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn code_of_the_program_keeps_its_signal_mask() {
         let pool = r2d2::Pool::builder().max_size(2).test_on_check_out(false);
         let pool = pool.connection_customizer(Box::new(Customizer));
         let pool = pool.build(redis::Client::open(url).expect("a URL")).expect("a pool");
-        let pooled = patient().pool(pool).build().expect("a client");
+        let pooled = patient().pool(pool).url(url).build().expect("a client");
 
         let _guard = client.lock("k").ttl(Duration::from_secs(3)).acquire().expect("a free lock");
         pooled.force_release("k").expect("a reply");

@@ -18,7 +18,7 @@ fn start() -> (Replicated, Proxy, Config) {
     let servers = Replicated::start(Server::redis7, 1).expect("servers");
     let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
     let confirm = Some(Confirm::replicas(1));
-    let config = Config { confirm, confirms_writes: true, ..Config::patient(proxy.url()) };
+    let config = Config { confirm, ..Config::patient(proxy.url()) };
     (servers, proxy, config)
 }
 
