@@ -147,7 +147,7 @@ impl Server {
         set
     }
 
-    /// Returns whether a write counts by default, which `acked` replicas have after it has `waited`.
+    /// Judges a write by the default, which `acked` replicas have after it has `waited`.
     pub(super) fn judge(&mut self, confirm: Confirm, acked: u32, waited: Duration) -> Response {
         let set = self.look(confirm, Some((acked, waited)));
         if acked >= set.needed() {

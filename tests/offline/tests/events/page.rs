@@ -137,7 +137,7 @@ fn of_next(next: &Next) -> &'static str {
         Next::RunsAlone => "runs the body",
         Next::RunsAfterTtl => "waits for up to one TTL, unless the release is repeated",
         Next::FindsItBusy => {
-            "finds the lock busy for up to 130 s if it had been renewed, unless the release is repeated"
+            "finds the lock busy for up to 130 s after a renewal, unless the release is repeated"
         }
         Next::Overlaps => "**runs the body at the same time**",
         Next::Replays => "gets the stored result",

@@ -296,13 +296,19 @@ async fn resumed_lease_has_the_default_of_its_new_client() {
 #[tokio::test]
 async fn only_a_client_that_opts_out_resumes_a_lease_during_a_pause() {
     let store = replicated();
-    let [first, second] =
-        [call!(store.client().lock("a").acquire()), call!(store.client().lock("b").acquire())]
-            .map(|guard| guard.unwrap().detach().unwrap());
+    let guards = [
+        call!(store.client().lock("a").acquire()),
+        call!(store.client().lock("b").acquire()),
+        call!(store.client().lock("c").acquire()),
+    ];
+    let [first, second, third] = guards.map(|guard| guard.unwrap().detach().unwrap());
     store.set_replicas(0);
     assert_explained(run!(store, store.machine("careful").resume(first)), "up to 60 s more");
+    let stating = store.machine_with("stating", |it| it.confirm(BY_ONE));
+    let refused = run!(store, stating.resume(second));
+    assert!(matches!(refused, Err(Error::NotReplicated { .. })), "{refused:?}");
     let careless = store.machine_with("careless", |it| it.confirm(NONE));
-    let _guard = run!(store, careless.resume(second)).unwrap();
+    let _guard = run!(store, careless.resume(third)).unwrap();
 }
 
 #[tokio::test]

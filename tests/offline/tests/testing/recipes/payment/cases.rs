@@ -346,7 +346,7 @@ async fn confirmed_failover_at_any_moment_loses_no_charge() {
 
 #[tokio::test(start_paused = true)]
 async fn unconfirmed_failover_loses_a_charge() {
-    let world = World::confirmed_by(Confirm::none());
+    let world = World::with(|client| client.confirm(tairlock::Confirm::none()));
     assert_eq!(world.top_up().await, Some(CHARGED));
     world.store.fail_over();
     world.sweep_after(PERIOD).await;

@@ -9,7 +9,7 @@ use std::{pin::Pin, time::Duration};
 
 use anyhow::Result;
 use tairlock::{
-    Confirm,
+    ClientBuilder,
     testing::{Fault, TestStore},
 };
 use tokio::time::timeout;
@@ -49,13 +49,13 @@ struct World {
 
 impl World {
     fn new(troubles: &[Trouble]) -> Self {
-        let world = Self::confirmed_by(Confirm::replicas(1));
+        let world = Self::with(|client| client);
         world.books().troubles.extend(troubles);
         world
     }
 
     /// The recipes must not depend on `confirm_writes`, so that is off.
-    fn confirmed_by(confirm: Confirm) -> Self {
+    fn with(options: fn(ClientBuilder) -> ClientBuilder) -> Self {
         take_alerts();
         let (store, provider) = (TestStore::with_tokio_time(), Provider::default());
         store.replicate();
@@ -63,7 +63,7 @@ impl World {
         provider.books().honours_keys = HAS_KEYS;
         let [victim, survivor] = ["victim", "survivor"].map(|name| {
             let client = store.machine_with(name, |client| {
-                client.ttl(secs(30)).confirm(confirm).confirm_writes(false)
+                options(client.ttl(secs(30)).confirm_writes(false))
             });
             Wallets::new(client, Bank(provider.clone()))
         });
