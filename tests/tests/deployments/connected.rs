@@ -94,6 +94,10 @@ fn one_sentinel_vetoes_until_its_failover_ends(driver: &dyn Driver) {
     let client = client(driver, &deployment);
     kill_replica(&mut deployment);
     drop(take(&*client, &lock("before")));
+    let updater = tairlock_sync::Client::builder().sentinel("main", deployment.urls());
+    let updater = updater.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
+    let counter = updater.build().expect("a client").versioned::<u64>("n");
+    counter.clone().timeout(HANG_TIMEOUT).create(&0).expect("created");
     let (primary, leader) = (&deployment.servers()[0], &deployment.sentinels()[2]);
     let refuse = ["SETUSER", "default", "-slaveof", "-replicaof"];
     cmd("ACL").arg(&refuse).exec(&mut deployment.servers()[1].cli()).expect("ACL");
@@ -103,10 +107,6 @@ fn one_sentinel_vetoes_until_its_failover_ends(driver: &dyn Driver) {
 
     assert_unconfirmed(&*client, &lock("during"));
     assert_eq!(cmd("EXISTS").arg("during").query(&mut primary.cli()), Ok(false));
-    let updater = tairlock_sync::Client::builder().sentinel("main", deployment.urls());
-    let updater = updater.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
-    let counter = updater.build().expect("a client").versioned::<u64>("n");
-    counter.create(&0).expect("created");
     let updated = counter.clone().confirm(CONFIRM.timeout(HANG_TIMEOUT)).update(add);
     assert!(matches!(updated, Err(Error::MaybeCommitted { .. })), "{updated:?}");
     assert_eq!(counter.read().expect("read").map(|it| it.value), Some(1));
@@ -124,13 +124,16 @@ fn one_sentinel_vetoes_until_its_failover_ends(driver: &dyn Driver) {
             scope.spawn(move || take(&*client, &lock(key).wait(600_000)).release())
         });
         wait_until("the callers try again", || waits() > before + 6);
-        // A write with time to spare keeps waiting, and is confirmed once the veto ends.
+        // After that miss, a write with time to spare is held back until the veto ends.
         let patient = counter.clone().confirm(CONFIRM).timeout(HANG_TIMEOUT * 2);
         scope.spawn(move || patient.update(add).expect("a confirmed update"));
-        wait_until("the write", || counter.read().expect("read").is_some_and(|it| it.value == 2));
+        let before = waits();
+        wait_until("the write waits too", || waits() > before + 12);
+        assert_eq!(counter.read().expect("read").map(|it| it.value), Some(1));
         assert!(!waiters.iter().any(|waiter| waiter.is_finished()));
         set(leader, "failover-timeout", 1);
     });
+    assert_eq!(counter.read().expect("read").map(|it| it.value), Some(2));
 }
 
 /// The lock was granted, because a sentinel that had failed was taken for a dead one.

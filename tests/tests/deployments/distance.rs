@@ -109,8 +109,8 @@ fn wait_for_replicas_delays_no_unconfirmed_call(driver: &dyn Driver) {
         let waiting: Vec<_> =
             (0..32).map(|it| scope.spawn(move || take(client, &confirmed(it)))).collect();
         assert!(proxy.wait_for("WAIT 1", 1, HANG_TIMEOUT));
-        let unconfirmed = (0..20)
-            .try_for_each(|_| client.acquire(&LockOptions::new("plain"))?.release().map(drop));
+        let plain = LockOptions::new("plain").confirm(Confirm::none());
+        let unconfirmed = (0..20).try_for_each(|_| client.acquire(&plain)?.release().map(drop));
         let were_waiting = waiting.iter().all(|caller| !caller.is_finished());
         deployment.replica(0).resume();
         assert!(unconfirmed.is_ok() && were_waiting, "{unconfirmed:?}");

@@ -2,7 +2,10 @@
 
 use std::{thread, time::Duration};
 
-use tairlock::doctor::{Report, Severity};
+use tairlock::{
+    Confirm,
+    doctor::{Report, Severity},
+};
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     deployment::{Replicated, Sentinels},
@@ -125,6 +128,8 @@ fn replica_under_sentinels_is_only_read_and_only_if_it_can_be_promoted() {
         let listed: Vec<Vec<String>> = send(&deployment.sentinels()[0], "SENTINEL REPLICAS main");
         listed.concat().join(" ").contains("slave-priority 0")
     });
+    // Unequal priorities are sound only for a client that needs all replicas.
+    let config = Config { confirm: Some(Confirm::replicas(2)), ..config };
     assert_spared(&config, &taps[1]);
 }
 
@@ -252,7 +257,8 @@ fn replica_has_no_link_if_it_is_refused_but_not_while_it_awaits_or_loads_a_copy(
     send::<()>(primary, "CLIENT KILL TYPE replica");
     await_info(primary, "connected_slaves:1");
     for report in reports(&config) {
-        assert!(report.is_sound(), "{report}");
+        assert_eq!(about(&report, copying), [], "{report}");
+        assert_eq!(severities(&report, "no link"), [], "{report}");
     }
 
     send::<()>(refused, "CONFIG SET masterauth former");

@@ -35,8 +35,9 @@ fn waiter_leaves_the_lock_free_while_the_replica_is_away(driver: &dyn Driver) {
         thread::scope(|scope| {
             scope.spawn(|| drop(take(&*waiter, &lock.clone().wait(600_000))));
             assert!(it.proxy.wait_for("WAIT 1 1000", 2, HANG_TIMEOUT));
+            let unconfirmed = lock.clone().confirm(Confirm::none());
             let served = (0..20)
-                .filter(|_| other.acquire(&lock).and_then(|it| it.release()).is_ok())
+                .filter(|_| other.acquire(&unconfirmed).and_then(|it| it.release()).is_ok())
                 .count();
             it.servers.link(0).mend();
             assert_eq!(served, 20, "{lock:?}");

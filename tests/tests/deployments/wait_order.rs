@@ -182,7 +182,7 @@ fn record_by_its_script_keeps_the_acknowledgement(driver: &dyn Driver) {
     // The median, because a busy machine can delay the replica beyond a `WAIT`.
     let mut waits: Vec<_> = guards.iter().map(|(_, waits)| *waits).collect();
     waits.sort_unstable();
-    assert_eq!(waits[5], 2, "{waits:?}");
+    assert_eq!(waits[5], 1, "{waits:?}");
 }
 
 fn await_one_replica(primary: &Server) {
