@@ -348,6 +348,22 @@ fn user_without_wait_is_refused_only_beside_a_replica() {
 }
 
 #[test]
+fn brief_loss_of_permissions_does_not_end_the_confirmation() {
+    let servers = servers(1);
+    let url = as_user(servers.primary(), "~* +@all");
+    let client = BlockingDriver.connect(&Config::patient(url)).expect("a client");
+    grant(&*client, "before");
+    send::<()>(servers.primary(), "ACL SETUSER app -wait -info");
+    send::<()>(servers.primary(), "CLIENT KILL USER app");
+    let refused = client.acquire(&LockOptions::new("meanwhile").wait(HANG_TIMEOUT));
+    assert_eq!(kind(refused.map(drop)), BackendErrorKind::Permission);
+    send::<()>(servers.primary(), "ACL SETUSER app +@all");
+    grant(&*client, "after");
+    servers.link(0).cut();
+    refusal(&*client, "k", 1);
+}
+
+#[test]
 fn own_pool_is_refused_only_beside_a_replica() {
     let servers = servers(1);
     let pool = r2d2::Pool::new(redis::Client::open(servers.primary().url()).expect("a URL"));
