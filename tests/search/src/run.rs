@@ -14,7 +14,7 @@ use crate::{
     ledger::Ledger,
     loads::exponential,
     ms,
-    scenario::{GRACE, START, Scenario},
+    scenario::{START, Scenario},
     servers::{Latency, Servers, with},
     trouble::{Kind, Trouble},
     work::{Instance, LEADER, Work},
@@ -121,6 +121,9 @@ impl Run {
         while now() < end + LONGEST_CALL {
             let gap = exponential(&mut arrivals);
             sleep(Duration::from_micros((gap * 1e6) as u64) / self.scenario.rate).await;
+            if self.scenario.is_quiet_at(now()) {
+                continue;
+            }
             let (client, work) =
                 (arrivals.below(self.clients.len()), arrivals.below(self.scenario.works.len()));
             self.call(client, Some(work));
@@ -182,7 +185,7 @@ impl Run {
         let waiter = self.clients[0].lock("job").ttl(self.scenario.ttl).wait(ms(30_000));
         drop(spawn(async move { drop(waiter.acquire().await) }));
         sleep(ms(3_600)).await;
-        while now() + ms(500) < trouble.end().min(trouble.at + GRACE) {
+        while now() + ms(500) < trouble.end().min(trouble.at + self.scenario.grace()) {
             if let Err(error) = bystander.lock("job").wait(Duration::ZERO).acquire().await {
                 let harm = format!("at {:.3?}, a call without `confirm` fails: {error}", now());
                 self.history.borrow_mut().harm.get_or_insert(harm);

@@ -7,7 +7,7 @@ use tairlock_offline::random::Random;
 
 use crate::{
     client::Setup,
-    ms,
+    membership, ms,
     servers::{Front, Latency},
     trouble::{Fate, Kind, Trouble},
     work::Work,
@@ -19,6 +19,12 @@ pub const ONSET: Duration = ms(6_000);
 
 /// The grace period of `degrading_after`.
 pub const GRACE: Duration = ms(6_000);
+
+/// That of the default confirmation, which is the longest pause.
+pub const DEFAULT_GRACE: Duration = ms(60_000);
+
+/// The TTL of a lease that states none.
+const DEFAULT_TTL: Duration = ms(10_000);
 
 /// The timeout of `confirm`, in the seeds that set one.
 pub const CONFIRM_TIMEOUT: Duration = ms(3_000);
@@ -34,6 +40,8 @@ pub struct Scenario {
     pub members: usize,
     pub replicas: u32,
     pub has_spare_replicas: bool,
+    /// Whether its troubles are those of [`membership`].
+    pub changes_replicas: bool,
     pub hides_replicas: bool,
     pub front: Front,
     pub is_redis_70: bool,
@@ -49,6 +57,8 @@ pub struct Scenario {
     /// Whether the seed has drawn a load of 20 or more calls a second, and not light work.
     pub is_loaded: bool,
     pub ttl: Duration,
+    /// Otherwise `ttl` is the default, which a renewal may raise.
+    pub states_ttl: bool,
     pub wait: Duration,
     /// Whether each client also wants to lead: by an election, or on a quorum by a lock.
     pub has_leader: bool,
@@ -56,13 +66,14 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// Returns two clients with the default settings on one healthy server.
+    /// Returns two clients that wait for no replica, on one healthy server.
     pub fn calm(seed: u64) -> Self {
         Self {
             seed,
             members: 1,
             replicas: 0,
             has_spare_replicas: true,
+            changes_replicas: false,
             hides_replicas: false,
             front: Front::Direct,
             is_redis_70: true,
@@ -73,7 +84,8 @@ impl Scenario {
             works: Work::ALL.into(),
             rate: 10,
             is_loaded: false,
-            ttl: ms(10_000),
+            ttl: DEFAULT_TTL,
+            states_ttl: true,
             wait: ms(3_000),
             has_leader: false,
             troubles: Vec::new(),
@@ -105,9 +117,35 @@ impl Scenario {
             let at = ONSET + it.ms(0, 6_000);
             scenario.troubles.push(Trouble::draw(it, &scenario, at));
         }
-        // With a stream of its own, this draw leaves all else that a seed decides as it is.
+        // With streams of their own, these draws leave all else that a seed decides as it is.
         scenario.draw_provider(&mut Random::new((seed % STREAM) ^ 1 << 62));
+        scenario.draw_defaults(&mut Random::new((seed % STREAM) ^ 1 << 61));
+        membership::draw(&mut Random::new((seed % STREAM) ^ 1 << 60), &mut scenario);
         scenario
+    }
+
+    /// Most clients have only a URL, and many of those state no TTL either.
+    fn draw_defaults(&mut self, it: &mut Random) {
+        // Behind an echo the default goes on unconfirmed, and the manual says that a failover
+        // then loses writes.
+        if !it.chance(600) || self.front == Front::EchoingProxy && self.has_failover() {
+            return;
+        }
+        self.setup.confirm = None;
+        if self.ttl == DEFAULT_TTL || self.replicas > 0 && it.chance(600) {
+            self.ttl = DEFAULT_TTL;
+            self.states_ttl = false;
+        }
+    }
+
+    /// Returns it with the settings that made its failovers safe before 0.2.0, if it needs any.
+    /// `None` means that there were none, because the replicas change.
+    pub fn with_former_settings(&self) -> Option<Self> {
+        let mut setup = self.setup;
+        if self.replicas > 0 && self.front != Front::EchoingProxy {
+            setup.confirm.get_or_insert(Confirm::degrading_after(self.replicas, DEFAULT_GRACE));
+        }
+        (!self.changes_replicas).then(|| Self { setup, ..self.clone() })
     }
 
     /// A provider may hide the replicas, and its proxy may answer `WAIT` by itself.
@@ -141,7 +179,7 @@ impl Scenario {
             Confirm::degrading_after(self.replicas, GRACE),
         ]);
         self.setup.confirm =
-            if it.chance(200) { confirm.timeout(CONFIRM_TIMEOUT) } else { confirm };
+            Some(if it.chance(200) { confirm.timeout(CONFIRM_TIMEOUT) } else { confirm });
         if !self.is_redis_70 && it.chance(300) {
             self.setup.command_set = CommandSet::Valkey;
         }
@@ -224,7 +262,7 @@ impl Scenario {
 
     /// Returns whether the clients ask for a confirmation that they cannot get.
     pub fn confirms_behind_echo(&self) -> bool {
-        self.front == Front::EchoingProxy && self.setup.is_confirmed()
+        self.front == Front::EchoingProxy && self.setup.states_confirmation()
     }
 
     /// Returns whether `error` is the refusal of such a confirmation, which is the right answer.
@@ -236,12 +274,34 @@ impl Scenario {
         self.troubles.iter().any(|it| matches!(it.kind, Kind::Failover(..)))
     }
 
+    /// Returns the number of replicas after all new ones have joined.
+    pub fn most_replicas(&self) -> u32 {
+        self.replicas + self.troubles.iter().filter(|it| it.kind == Kind::NewReplica).count() as u32
+    }
+
+    /// Returns the time for which the clients wait for a missing replica at least.
+    pub const fn grace(&self) -> Duration {
+        if self.setup.confirm.is_some() { GRACE } else { DEFAULT_GRACE }
+    }
+
+    pub fn is_quiet_at(&self, time: Duration) -> bool {
+        let mut quiet = self.troubles.iter().filter(|it| matches!(it.kind, Kind::Quiet(_)));
+        quiet.any(|it| (it.at..it.end()).contains(&time))
+    }
+
+    /// Gives `lease` the TTL by its `setter`, if the scenario states one.
+    pub fn with_ttl<T>(&self, lease: T, setter: fn(T, Duration) -> T) -> T {
+        if self.states_ttl { setter(lease, self.ttl) } else { lease }
+    }
+
     /// Returns the time by which the effects of the troubles must have ended: 10 s after them, plus 1.5 times what the
-    /// spare capacity needs for their backlog.
+    /// spare capacity needs for their backlog. A replica that is lost for good adds one pause.
     pub fn recovery_deadline(&self) -> Duration {
         let end = self.troubles.iter().map(Trouble::end).max().unwrap_or(ONSET);
         let backlog: Duration = self.troubles.iter().map(|it| it.lasts).sum();
         let spare = self.capacity.map(|it| it - 1.0).filter(|&it| it > 0.0);
-        end + ms(10_000) + spare.map_or(Duration::ZERO, |it| backlog.mul_f64(1.5 / it))
+        let is_lost = self.troubles.iter().any(|it| matches!(it.kind, Kind::LostReplica(_)));
+        let pause = if is_lost { self.grace() } else { Duration::ZERO };
+        end + pause + ms(10_000) + spare.map_or(Duration::ZERO, |it| backlog.mul_f64(1.5 / it))
     }
 }

@@ -34,6 +34,9 @@ impl Change {
         before: &Finding,
         now: &Finding,
     ) -> Option<Self> {
+        if before.is_unprotected {
+            return None;
+        }
         let is_at_a_limit = scenario.has_small_server() || scenario.has_slow_replies();
         let may_be_chance =
             is_at_a_limit || is_narrow_timeout(scenario, now) || listed.contains(&scenario.seed);
@@ -51,9 +54,8 @@ impl Change {
 /// Returns whether a confirmed call has timed out in a stall that is exactly as long as its reply
 /// may take. It then passes only if no request happens to be sent as the stall begins.
 fn is_narrow_timeout(scenario: &Scenario, finding: &Finding) -> bool {
-    let (confirm, timeout) = (scenario.setup.confirm, scenario.timeout() + CONFIRM_TIMEOUT);
-    scenario.setup.is_confirmed()
-        && confirm == confirm.timeout(CONFIRM_TIMEOUT)
+    let timeout = scenario.timeout() + CONFIRM_TIMEOUT;
+    scenario.setup.confirm.is_some_and(|it| it == it.timeout(CONFIRM_TIMEOUT))
         && scenario.troubles.iter().any(|it| it.kind == Kind::Stall && it.lasts == timeout)
         && finding.verdict == Verdict::Recovered
         && finding.evidence.ends_with(&format!("no reply within {timeout:?}"))

@@ -1,4 +1,4 @@
-//! [`Trouble`]: something that goes wrong for a while, and then ends.
+//! [`Trouble`]: something that goes wrong for a while, or a lasting change of the replicas.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use tairlock_offline::{
 
 use crate::{
     ms,
-    scenario::{GRACE, Scenario},
-    servers::{Front, Latency, Node, Refusal, Replica, with},
+    scenario::Scenario,
+    servers::{Front, Latency, Node, Refusal, Replica, Servers, with},
 };
 
 const ERRORS: [&str; 6] = [
@@ -53,6 +53,24 @@ pub enum Kind {
     LaggingReplica(Duration),
     /// After its cause has lasted for this time, a replica is promoted, and the address moves.
     Failover(Cause, Duration, Fate),
+    /// One more replica attaches, loads its copy until the trouble ends, and stays.
+    NewReplica,
+    /// The newest replica never confirms a write in time again.
+    LostReplica(Loss),
+    /// No call arrives. With `true`, the clients' background tasks cannot reach the server either.
+    Quiet(bool),
+}
+
+/// How a replica is lost for good.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Loss {
+    Retired,
+    /// It stays connected, and acknowledges nothing.
+    Hung,
+    /// It acknowledges each write after this time.
+    Late(Duration),
+    /// It connects again and again, and dies before it has loaded its copy.
+    CrashLoop,
 }
 
 /// What precedes a failover.
@@ -60,6 +78,8 @@ pub enum Kind {
 pub enum Cause {
     StalledPrimary,
     StalledReplication,
+    /// The newest replica is promoted first. The old primary keeps the others, and the address.
+    EarlyPromotion,
 }
 
 /// What becomes of the old primary.
@@ -72,7 +92,52 @@ pub enum Fate {
     IsLeft,
 }
 
+impl Fate {
+    /// Draws one that the deployment and the clients of `scenario` allow.
+    pub fn draw(it: &mut Random, scenario: &Scenario) -> Self {
+        let fate = match scenario.front {
+            Front::Direct => it.pick(&[Self::Dies, Self::StaysOpen(500), Self::StaysOpen(1_000)]),
+            Front::KnownProxy | Front::HiddenProxy | Front::EchoingProxy => Self::IsLeft,
+        };
+        // A client that gets no replication ID needs an endpoint that closes its old connections,
+        // as the manual says.
+        let sends_no_info =
+            scenario.setup.command_set != CommandSet::Detect && scenario.front == Front::Direct;
+        if sends_no_info || scenario.hides_replicas { Self::Dies } else { fate }
+    }
+}
+
+impl Kind {
+    pub const fn concerns_replicas(self) -> bool {
+        matches!(self, Self::PausedReplica | Self::DeadReplica | Self::LaggingReplica(_))
+            || matches!(self, Self::Failover(..) | Self::NewReplica | Self::LostReplica(_))
+    }
+}
+
+impl Loss {
+    pub async fn play(self) {
+        let on_newest = |change: &dyn Fn(&mut Replica)| {
+            with(|it| change(it.primary().replicas.last_mut().expect("a replica")))
+        };
+        match self {
+            Self::Retired => drop(with(|it| it.primary().replicas.pop())),
+            Self::Hung => on_newest(&|it| it.pause(ms(3_600_000))),
+            Self::Late(lag) => on_newest(&|it| it.distance = lag),
+            Self::CrashLoop => loop {
+                with(|it| it.primary().replicas.pop());
+                sleep(ms(4_000)).await;
+                with(|it| it.primary().attach_replica(ms(5_000)));
+                sleep(ms(3_000)).await;
+            },
+        }
+    }
+}
+
 impl Trouble {
+    pub const fn new(kind: Kind, at: Duration, lasts: Duration) -> Self {
+        Self { kind, at, lasts, member: None }
+    }
+
     /// Draws a trouble that `scenario` can meet.
     pub fn draw(it: &mut Random, scenario: &Scenario, at: Duration) -> Self {
         let lasts = ms(it.pick(&[400, 1_500, 2_000, 3_000, 5_000, 10_000]));
@@ -94,16 +159,7 @@ impl Trouble {
             }
             _ => {
                 let cause = it.pick(&[Cause::StalledPrimary, Cause::StalledReplication]);
-                let fate = match scenario.front {
-                    Front::Direct => {
-                        it.pick(&[Fate::Dies, Fate::StaysOpen(500), Fate::StaysOpen(1_000)])
-                    }
-                    Front::KnownProxy | Front::HiddenProxy | Front::EchoingProxy => Fate::IsLeft,
-                };
-                // A client that sends no `INFO` needs an endpoint that closes its old connections, as the manual says.
-                let is_blind = scenario.setup.command_set != CommandSet::Detect
-                    && scenario.front == Front::Direct;
-                let fate = if is_blind { Fate::Dies } else { fate };
+                let fate = Fate::draw(it, scenario);
                 let delay = it.ms(0, 2_500);
                 return Self {
                     kind: Kind::Failover(cause, delay, fate),
@@ -132,10 +188,7 @@ impl Trouble {
             Kind::Stall => self.on_nodes(|it| it.stalled_until = it.stalled_until.max(end)),
             Kind::Restart => {
                 close();
-                self.on_nodes(|it| {
-                    (it.closed_until, it.restarts) = (it.closed_until.max(end), it.restarts + 1);
-                    it.scripts.clear();
-                });
+                self.on_nodes(|it| it.restart(end));
             }
             Kind::Errors(refusal, closes) => {
                 self.on_nodes(|it| it.refusal = Some((refusal, end)));
@@ -152,8 +205,14 @@ impl Trouble {
             Kind::Silence => {
                 with(|it| it.sockets.iter_mut().for_each(|it| it.is_silent |= self.hits(it.node)))
             }
-            // The traffic has those calls.
-            Kind::Burst => {}
+            // These change only the traffic.
+            Kind::Burst | Kind::Quiet(false) => {}
+            Kind::Quiet(true) => {
+                close();
+                self.on_nodes(|it| it.closed_until = it.closed_until.max(end));
+            }
+            Kind::NewReplica => with(|it| it.primary().attach_replica(self.lasts)),
+            Kind::LostReplica(loss) => loss.play().await,
             Kind::PausedReplica => replica(&|it| it.pause(self.lasts)),
             Kind::DeadReplica => {
                 with(|it| it.primary().replicas.pop());
@@ -183,15 +242,8 @@ impl Trouble {
     }
 
     async fn fail_over(self, scenario: &Scenario, cause: Cause, delay: Duration, fate: Fate) {
-        let beyond = delay + ms(10);
-        self.on_nodes(|it| match cause {
-            Cause::StalledPrimary => it.stalled_until = it.stalled_until.max(now() + beyond),
-            Cause::StalledReplication => it.replicas.iter_mut().for_each(|it| it.pause(beyond)),
-        });
-        sleep(delay).await;
-        // After a grace period a write has one copy, which the manual does not promise to keep.
-        let is_stale = with(|it| it.primary().replicas.iter().any(|it| it.silence() >= GRACE));
-        let Some(old) = with(|it| if is_stale { None } else { it.promote() }) else { return };
+        let Some(promoted) = self.promote(scenario, cause, delay).await else { return };
+        let old = with(|it| it.move_address(promoted));
         let mut random = Random::new(scenario.seed);
         with(|it| match fate {
             Fate::Dies => it.close(|_| true),
@@ -200,12 +252,39 @@ impl Trouble {
         });
         // A managed service may have spare replicas. Otherwise the old primary becomes one.
         if scenario.has_spare_replicas {
-            with(|it| it.primary().attach_replicas(scenario.replicas));
+            with(|it| it.primary().attach_replicas(scenario.most_replicas()));
         }
         sleep_until(self.end()).await;
         with(|it| {
             it.demote(old);
-            it.primary().attach_replicas(scenario.replicas);
+            it.primary().attach_replicas(scenario.most_replicas());
         });
+    }
+
+    /// Lets the `cause` last for `delay`, and returns the promoted node, if there is one.
+    async fn promote(self, scenario: &Scenario, cause: Cause, delay: Duration) -> Option<usize> {
+        let beyond = delay + ms(10);
+        match cause {
+            Cause::StalledPrimary => {
+                self.on_nodes(|it| it.stalled_until = it.stalled_until.max(now() + beyond))
+            }
+            Cause::StalledReplication => {
+                self.on_nodes(|it| it.replicas.iter_mut().for_each(|it| it.pause(beyond)))
+            }
+            Cause::EarlyPromotion => {
+                let promoted = with(Servers::promote);
+                sleep(delay).await;
+                return promoted;
+            }
+        }
+        sleep(delay).await;
+        with(|it| {
+            // After a grace period a write has one copy, which the manual does not promise to keep.
+            if it.primary().replicas.iter().any(|it| it.silence() >= scenario.grace()) {
+                return None;
+            }
+            it.primary().keep_best_replica();
+            it.promote()
+        })
     }
 }

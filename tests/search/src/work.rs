@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tairlock::{Client, Error, Lease, Lock, Values, Versioned};
+use tairlock::{Client, Election, Error, Lease, Lock, Once, Values, Versioned};
 use tairlock_offline::world::sleep;
 
 use crate::{ledger::Ledger, ms, scenario::Scenario};
@@ -72,9 +72,7 @@ impl Instance<'_> {
         let (own, shared) = (format!("{work:?}:{number}"), format!("{work:?}:{}", number % 5));
         let patience = scenario.wait.max(ms(3_000));
         match work {
-            Work::Lock => {
-                drop(client.lock(own).ttl(scenario.ttl).wait(scenario.wait).acquire().await?)
-            }
+            Work::Lock => drop(self.lock(&own).wait(scenario.wait).acquire().await?),
             Work::Payment => Box::pin(self.pay(&own)).await?,
             Work::Update => Box::pin(self.increment(&own)).await?,
             Work::SharedUpdate => Box::pin(self.increment(&shared)).await?,
@@ -97,7 +95,7 @@ impl Instance<'_> {
             Work::LockedUpdate => {
                 let counter = format!("{shared}:count");
                 let confirmed = *ledger.possible(&counter).start();
-                let guard = client.lock(&shared).ttl(scenario.ttl).wait(patience).acquire().await?;
+                let guard = self.lock(&shared).wait(patience).acquire().await?;
                 ledger.on_grant(&shared, guard.lease(), 1);
                 let seen = self.read(&counter).await?;
                 if seen < confirmed && guard.is_held() {
@@ -119,10 +117,11 @@ impl Instance<'_> {
             lease.lost().await;
         };
         if scenario.members > 1 {
-            let lock = client.lock(LEADER).ttl(scenario.ttl).wait(ms(3_600_000));
+            let lock = self.lock(LEADER).wait(ms(3_600_000));
             lead(lock.acquire().await?.lease()).await;
         } else {
-            lead(client.election(LEADER).ttl(scenario.ttl).campaign().await?.lease()).await;
+            let election = scenario.with_ttl(client.election(LEADER), Election::ttl);
+            lead(election.campaign().await?.lease()).await;
         }
         Ok(())
     }
@@ -143,8 +142,12 @@ impl Instance<'_> {
         }
     }
 
+    fn lock(self, key: &str) -> Lock {
+        self.scenario.with_ttl(self.client.lock(key), Lock::ttl)
+    }
+
     async fn hold(self, lock: Lock, key: &str, most: usize, time: Duration) -> Result<()> {
-        let guard = lock.ttl(self.scenario.ttl).acquire().await?;
+        let guard = self.scenario.with_ttl(lock, Lock::ttl).acquire().await?;
         self.ledger.on_grant(key, guard.lease(), most);
         sleep(time).await;
         ensure!(guard.is_held(), "the lease was lost");
@@ -157,7 +160,8 @@ impl Instance<'_> {
             sleep(ms(200)).await;
             Ok(())
         };
-        self.client.once(order).ttl(self.scenario.ttl).wait(self.scenario.wait).run(charge).await
+        let once = self.scenario.with_ttl(self.client.once(order), Once::ttl);
+        once.wait(self.scenario.wait).run(charge).await
     }
 
     fn counter(self, key: &str) -> Versioned<i64> {

@@ -83,8 +83,7 @@ pub struct Servers {
 impl Servers {
     /// Replaces the servers of the last run with `count` primaries.
     pub fn start(seed: u64, count: usize, replicas: u32) {
-        let mut nodes: Vec<_> = (1..=count).map(Node::new).collect();
-        nodes.iter_mut().for_each(|it| it.attach_replicas(replicas));
+        let nodes = (1..=count).map(|term| Node::established(term, replicas)).collect();
         let (addresses, is_traced) = ((0..count).collect(), with(|it| it.is_traced));
         let latency = Latency::NEAR;
         drop(SERVERS.replace(Self {
@@ -120,12 +119,17 @@ impl Servers {
         }
     }
 
-    /// Promotes a replica, if there is one, and moves the address. Open connections stay on the old primary, which is returned.
+    /// Promotes the newest replica, if there is one, and returns its node. No address leads there.
     pub fn promote(&mut self) -> Option<usize> {
         let next = self.nodes.len();
         let promoted = self.primary().promote_replica(next + 1)?;
         self.nodes.push(promoted);
-        Some(std::mem::replace(&mut self.addresses[0], next))
+        Some(next)
+    }
+
+    /// Leads new connections to `node`. Open ones stay on the old primary, which is returned.
+    pub fn move_address(&mut self, node: usize) -> usize {
+        std::mem::replace(&mut self.addresses[0], node)
     }
 
     /// Makes `node` a replica of the primary.
@@ -182,7 +186,7 @@ impl Servers {
             "INFO" if self.front == Front::EchoingProxy => Resp::text(
                 "# Server\r\nproxy_run_id:1\r\n# Replication\r\nrole:master\r\nconnected_slaves:1\r\n",
             ),
-            "INFO" => self.node_of(socket).info(accepted, hides_replicas),
+            "INFO" => self.node_of(socket).info(&words[1..], accepted, hides_replicas),
             "SUBSCRIBE" => {
                 self.sockets[socket].channel.clone_from(&words[1]);
                 Resp::List(Vec::new())

@@ -13,6 +13,7 @@ use super::{
     replica::Replica,
     resp::{Bytes, Resp},
 };
+use crate::ms;
 
 /// An error reply in place of the execution of commands.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -31,7 +32,9 @@ pub struct Node {
     pub closed_until: Duration,
     /// A refusal, and its end.
     pub refusal: Option<(Refusal, Duration)>,
-    pub restarts: u32,
+    restarts: u32,
+    /// The start of its process; `None` if that was long before the run.
+    started: Option<Duration>,
     pub(super) is_demoted: bool,
     pub(super) keys: HashMap<Bytes, Entry>,
     pub(super) offset: u64,
@@ -41,28 +44,66 @@ pub struct Node {
     /// Its replication ID, and that of the primary which it has followed, or 0.
     term: usize,
     former_term: usize,
+    /// The replicas that have connected since its start, and in all.
     syncs: u32,
+    ports: u32,
 }
 
 impl Node {
-    pub(super) fn new(term: usize) -> Self {
+    fn new(term: usize) -> Self {
         // A replica at the offset 0 would look as if it still loaded its copy.
         Self { term, offset: 1, ..Self::default() }
+    }
+
+    /// Returns a primary that has had its `replicas` since long before the run.
+    pub(super) fn established(term: usize, replicas: u32) -> Self {
+        let mut node = Self::new(term);
+        (0..replicas).for_each(|_| _ = node.attach());
+        node
+    }
+
+    fn attach(&mut self) -> &mut Replica {
+        self.syncs += 1;
+        self.ports += 1;
+        self.replicas.push(Replica::new(self.ports, self.keys.clone(), self.offset));
+        self.replicas.last_mut().expect("the new replica")
+    }
+
+    /// Attaches a replica that has just started, and that `loads` its copy for this time.
+    pub fn attach_replica(&mut self, loads: Duration) {
+        let replica = self.attach();
+        replica.started = Some(now());
+        replica.loads_until = now() + loads;
     }
 
     /// Attaches replicas until there are `count`. They load their copies at once.
     pub fn attach_replicas(&mut self, count: u32) {
         while self.replicas.len() < count as usize {
-            self.syncs += 1;
-            self.replicas.push(Replica::new(self.syncs, self.keys.clone(), self.offset));
+            self.attach_replica(Duration::ZERO);
         }
     }
 
-    /// Detaches all replicas, and returns the most advanced one as a primary.
-    pub(super) fn promote_replica(&mut self, term: usize) -> Option<Self> {
+    /// Keeps the data and the replicas, but neither the scripts nor the counters.
+    pub fn restart(&mut self, back_at: Duration) {
+        self.closed_until = self.closed_until.max(back_at);
+        self.restarts += 1;
+        self.started = Some(back_at);
+        self.syncs = self.replicas.len() as u32;
+        self.scripts.clear();
+    }
+
+    /// Detaches all replicas but the most advanced one.
+    pub fn keep_best_replica(&mut self) {
         self.replicas.iter_mut().for_each(Replica::catch_up);
-        let Replica { keys, offset, .. } = self.replicas.drain(..).max_by_key(|it| it.offset)?;
-        Some(Self { keys, offset, former_term: self.term, ..Self::new(term) })
+        self.replicas = self.replicas.drain(..).max_by_key(|it| it.offset).into_iter().collect();
+    }
+
+    /// Detaches the newest replica, and returns it as a primary.
+    pub(super) fn promote_replica(&mut self, term: usize) -> Option<Self> {
+        let mut replica = self.replicas.pop()?;
+        replica.catch_up();
+        let Replica { keys, offset, started, .. } = replica;
+        Some(Self { keys, offset, started, former_term: self.term, ..Self::new(term) })
     }
 
     /// Queues work that takes `cost`, and returns its end. It is done even if its caller gives up.
@@ -86,44 +127,75 @@ impl Node {
         (reply, has_written)
     }
 
+    #[cfg(test)]
+    pub fn key_count(&self) -> usize {
+        self.keys.values().filter(|it| **it != Entry::default()).count()
+    }
+
     const fn role_name(&self) -> &'static str {
         if self.is_demoted { "slave" } else { "master" }
     }
 
     pub(super) fn role(&mut self, hides_replicas: bool) -> Resp {
         self.replicas.iter_mut().for_each(Replica::catch_up);
-        let listed = self.replicas.iter().filter(|_| !hides_replicas).map(|it| {
-            Resp::List(vec![Resp::text("replica"), Resp::text(it.port), Resp::text(it.offset)])
-        });
+        let listed =
+            self.replicas.iter().filter(|it| !hides_replicas && !it.is_loading()).map(|it| {
+                Resp::List(vec![Resp::text("replica"), Resp::text(it.port), Resp::text(it.offset)])
+            });
         let (role, offset) = (Resp::text(self.role_name()), Resp::Int(self.offset as i64));
         Resp::List(vec![role, offset, Resp::List(listed.collect())])
     }
 
-    pub(super) fn info(&mut self, connections: usize, hides_replicas: bool) -> Resp {
+    /// Returns the sections of `INFO` with these `names`, or the default ones.
+    pub(super) fn info(&mut self, names: &[Bytes], accepted: usize, hides_replicas: bool) -> Resp {
         let Self { term, restarts, syncs, .. } = *self;
-        let (uptime, role) = (now().as_secs() + 1_000, self.role_name());
-        let replication = if hides_replicas { String::new() } else { self.replication() };
-        Resp::text(format!(
-            "# Server\r\nrun_id:{term}f{restarts}\r\nuptime_in_seconds:{uptime}\r\n\
-             # Stats\r\ntotal_connections_received:{connections}\r\nsync_full:{syncs}\r\nsync_partial_ok:0\r\n\
-             # Replication\r\nrole:{role}\r\n{replication}\
-             # Cluster\r\ncluster_enabled:0\r\n"
-        ))
+        let is_named = |name: &str| names.iter().any(|it| it.eq_ignore_ascii_case(name.as_bytes()));
+        let is_wanted = |name| names.is_empty() || is_named(name);
+        let mut text = String::new();
+        if is_wanted("server") {
+            let uptime = self.started.map_or(now() + ms(1_000_000), |it| now().saturating_sub(it));
+            _ = write!(text, "# Server\r\nrun_id:{term}f{restarts}\r\n");
+            _ = write!(text, "uptime_in_seconds:{}\r\n", uptime.as_secs());
+        }
+        if is_wanted("stats") {
+            _ = write!(text, "# Stats\r\ntotal_connections_received:{accepted}\r\n");
+            _ = write!(text, "sync_full:{syncs}\r\nsync_partial_ok:0\r\n");
+        }
+        if is_wanted("replication") {
+            _ = write!(text, "# Replication\r\nrole:{}\r\n", self.role_name());
+            if !hides_replicas {
+                text += &self.replication();
+            }
+        }
+        if is_named("commandstats") {
+            text += "# Commandstats\r\n";
+            if syncs > 0 && !hides_replicas {
+                _ = write!(text, "cmdstat_psync:calls={syncs},usec=1,usec_per_call=1.00\r\n");
+            }
+        }
+        if is_wanted("cluster") {
+            text += "# Cluster\r\ncluster_enabled:0\r\n";
+        }
+        Resp::text(text)
     }
 
-    /// Returns the lines of `INFO` on the replicas and the replication IDs.
+    /// Returns the lines of `INFO` on the replicas, the replication IDs and the backlog.
     fn replication(&mut self) -> String {
         self.replicas.iter_mut().for_each(Replica::catch_up);
-        let Self { term, former_term, .. } = *self;
+        let Self { term, former_term, offset, .. } = *self;
         let mut text = format!("connected_slaves:{}\r\n", self.replicas.len());
         for (at, it) in self.replicas.iter().enumerate() {
-            let (port, offset, lag) = (it.port, it.offset, it.silence().as_secs());
-            _ = write!(
-                text,
-                "slave{at}:ip=replica,port={port},state=online,offset={offset},lag={lag}\r\n"
-            );
+            _ = write!(text, "slave{at}:ip=replica,port={},", it.port);
+            _ = match it.is_loading() {
+                true => write!(text, "state=wait_bgsave,offset=0"),
+                false => write!(text, "state=online,offset={}", it.offset),
+            };
+            _ = write!(text, ",lag={}\r\n", it.silence().as_secs());
         }
+        // No run lasts for the hour after which a server frees its backlog.
+        let has_backlog = u8::from(self.ports > 0 || former_term > 0);
         _ = write!(text, "master_replid:{term:040}\r\nmaster_replid2:{former_term:040}\r\n");
+        _ = write!(text, "master_repl_offset:{offset}\r\nrepl_backlog_active:{has_backlog}\r\n");
         text
     }
 }

@@ -14,6 +14,10 @@ use crate::ms;
 pub struct Replica {
     /// The time from a write to its acknowledgement.
     pub distance: Duration,
+    /// Until then it is listed, but waits for its copy and acknowledges nothing.
+    pub loads_until: Duration,
+    /// The start of its process; `None` if that was long before the run.
+    pub(super) started: Option<Duration>,
     pub(super) port: u32,
     pub(super) keys: HashMap<Bytes, Entry>,
     pub(super) offset: u64,
@@ -26,8 +30,20 @@ impl Replica {
     pub const NEAR: Duration = ms(1);
 
     pub(super) fn new(port: u32, keys: HashMap<Bytes, Entry>, offset: u64) -> Self {
-        let (paused, stream) = Default::default();
-        Self { distance: Self::NEAR, port, keys, offset, paused, stream }
+        Self {
+            distance: Self::NEAR,
+            loads_until: Duration::ZERO,
+            started: None,
+            port,
+            keys,
+            offset,
+            paused: Range::default(),
+            stream: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn is_loading(&self) -> bool {
+        now() < self.loads_until
     }
 
     pub fn pause(&mut self, time: Duration) {
@@ -55,6 +71,6 @@ impl Replica {
     /// Returns the time at which it acknowledges `offset`.
     pub(super) fn acknowledges_at(&self, offset: u64) -> Duration {
         let behind = offset.checked_sub(self.offset + 1);
-        behind.map_or(Duration::ZERO, |it| self.stream[it as usize].0)
+        behind.map_or(Duration::ZERO, |it| self.stream[it as usize].0).max(self.loads_until)
     }
 }

@@ -16,8 +16,8 @@ use crate::{
     work::Work,
 };
 
-const CONFIRMED: Setup = Setup { confirm: Confirm::replicas(1), ..Setup::PLAIN };
-const DEGRADING: Setup = Setup { confirm: Confirm::degrading_after(1, GRACE), ..Setup::PLAIN };
+const CONFIRMED: Setup = Setup::stating(Confirm::replicas(1));
+const DEGRADING: Setup = Setup::stating(Confirm::degrading_after(1, GRACE));
 const SETUPS: [Setup; 4] = [
     CONFIRMED,
     DEGRADING,

@@ -31,16 +31,18 @@ fn failover_is_unsafe_only_without_confirm() {
         (Work::Update, "is 0 after"),
         (Work::LockedUpdate, "reads"),
     ] {
-        let breaches = |confirm| {
+        let breaches = |setup| {
             (0..8).filter_map(move |seed| {
-                let (setup, works) = (Setup { confirm, ..Setup::PLAIN }, vec![work]);
+                let works = vec![work];
                 let scenario =
                     Scenario { replicas: 1, setup, works, ..troubled(seed, failover, 4_000) };
                 Run::play(&scenario, ms(15_000)).breach
             })
         };
-        assert!(breaches(Confirm::none()).any(|it| it.contains(breach)), "{work:?}");
-        assert_eq!(breaches(Confirm::replicas(1)).next(), None, "{work:?}");
+        assert!(breaches(Setup::PLAIN).any(|it| it.contains(breach)), "{work:?}");
+        for setup in [Setup::URL_ALONE, Setup::stating(Confirm::replicas(1))] {
+            assert_eq!(breaches(setup).next(), None, "{work:?}, {setup:?}");
+        }
     }
 }
 
@@ -68,7 +70,7 @@ fn further_minute_tells_a_late_recovery_from_none() {
 
 #[test]
 fn stall_as_long_as_the_timeout_excuses_only_that_timeout() {
-    let setup = Setup { confirm: Confirm::replicas(1).timeout(CONFIRM_TIMEOUT), ..Setup::PLAIN };
+    let setup = Setup::stating(Confirm::replicas(1).timeout(CONFIRM_TIMEOUT));
     let clean = judge(&Scenario::calm(0));
     for (stall, error, change) in [
         (4_000, "no reply within 4s", Change::WorseAtALimit),
@@ -83,7 +85,14 @@ fn stall_as_long_as_the_timeout_excuses_only_that_timeout() {
 
 fn finding(verdict: Verdict, served: usize) -> Finding {
     let served = (served, 100);
-    Finding { seed: 0, verdict, served, served_later: served, evidence: String::new() }
+    Finding {
+        seed: 0,
+        verdict,
+        served,
+        served_later: served,
+        is_unprotected: false,
+        evidence: String::new(),
+    }
 }
 
 #[test]
@@ -96,6 +105,13 @@ fn seed_that_newly_needs_an_exception_is_a_step_back() {
         assert_eq!(change(&excused, &recovered), Some(Change::Better), "{verdict:?}");
         assert_eq!(change(&excused, &excused), None, "{verdict:?}");
     }
+}
+
+#[test]
+fn pause_is_no_step_back_from_a_release_that_confirmed_nothing() {
+    let unprotected = Finding { is_unprotected: true, ..finding(Verdict::Clean, 100) };
+    let paused = finding(Verdict::Recovered, 50);
+    assert_eq!(Change::between(&Scenario::calm(0), &unprotected, &paused), None);
 }
 
 #[test]

@@ -15,8 +15,9 @@ use crate::{
 };
 
 const MANUAL: &str = include_str!("../../../../docs/reference/reliability.md");
-const CONFIRMED: [Confirm; 2] = [Confirm::replicas(1), Confirm::degrading_after(1, ms(60_000))];
-const ANY: [Confirm; 3] = [Confirm::none(), CONFIRMED[0], CONFIRMED[1]];
+const CONFIRMED: [Option<Confirm>; 3] =
+    [None, Some(Confirm::replicas(1)), Some(Confirm::degrading_after(1, ms(60_000)))];
+const ANY: [Option<Confirm>; 4] = [Some(Confirm::none()), CONFIRMED[0], CONFIRMED[1], CONFIRMED[2]];
 
 async fn begin(trouble: Trouble) {
     let time = trouble.time();
@@ -64,7 +65,7 @@ async fn play(trouble: Trouble, setup: Setup) -> Row {
 }
 
 #[track_caller]
-fn assert_clean(trouble: Trouble, settings: &[Confirm]) {
+fn assert_clean(trouble: Trouble, settings: &[Option<Confirm>]) {
     for (seed, &confirm) in settings.iter().flat_map(|it| (0..4).map(move |seed| (seed, it))) {
         Servers::start(seed, 1, 1);
         with(|it| it.is_redis_70 = seed < 2);

@@ -3,6 +3,7 @@
 #[path = "../../../compat/troubles/asynchronous.rs"]
 mod asynchronous;
 mod confirmation;
+mod defaults;
 mod laws;
 mod limiter;
 mod mild;
@@ -22,6 +23,6 @@ use crate::{
 };
 
 fn troubled(seed: u64, kind: Kind, millis: u64) -> Scenario {
-    let trouble = Trouble { kind, at: ONSET, lasts: ms(millis), member: None };
+    let trouble = Trouble::new(kind, ONSET, ms(millis));
     Scenario { troubles: vec![trouble], ..Scenario::calm(seed) }
 }

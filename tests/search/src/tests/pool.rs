@@ -15,7 +15,7 @@ const WRITES: u32 = 20;
 /// Returns a client all of whose connections wait for a paused replica, and one that needs no replica.
 async fn crowded_pool() -> (Client, Client) {
     Servers::start(0, 1, 1);
-    let client = Setup { confirm: Confirm::replicas(1), ..Setup::PLAIN }.connect(0).await;
+    let client = Setup::stating(Confirm::replicas(1)).connect(0).await;
     with(|it| it.primary().replicas[0].pause(ms(10_000)));
     for number in 0..WRITES {
         let value = client.versioned::<i64>(number.to_string()).timeout(ms(20_000));

@@ -1,0 +1,232 @@
+//! A client with a URL alone loses nothing in a failover, and pays a bounded price for that.
+
+use std::time::Duration;
+
+use tairlock::{Client, Confirm, Error};
+use tairlock_offline::world::{now, simulate, sleep, spawn};
+
+use crate::{
+    client::Setup,
+    judge::{Verdict, judge},
+    membership::{LONG, unseen_return},
+    ms,
+    run::Run,
+    scenario::{DEFAULT_GRACE, GRACE, ONSET, START, Scenario},
+    servers::{Front, Latency, Servers, with},
+    trouble::{Cause, Fate, Kind, Loss, Trouble},
+    work::Work,
+};
+
+const POOLED: Setup = Setup { is_pooled: true, ..Setup::URL_ALONE };
+const SETUPS: [Setup; 2] = [Setup::URL_ALONE, POOLED];
+const LOSSES: [Loss; 4] = [Loss::Retired, Loss::Hung, Loss::Late(ms(8_000)), Loss::CrashLoop];
+
+/// Returns the scenario for both kinds of clients, with listed and with hidden replicas.
+fn variants(replicas: u32, troubles: &[Trouble]) -> impl Iterator<Item = Scenario> {
+    let kinds = SETUPS.into_iter().flat_map(|it| [(it, false), (it, true)]);
+    kinds.map(move |(setup, hides_replicas)| Scenario {
+        replicas,
+        hides_replicas,
+        setup,
+        states_ttl: false,
+        rate: 4,
+        troubles: troubles.into(),
+        ..Scenario::calm(0)
+    })
+}
+
+/// The newest replica is promoted `at` that time, and the address follows after `delay`.
+fn promotion(at: Duration, delay: Duration) -> Trouble {
+    Trouble::new(Kind::Failover(Cause::EarlyPromotion, delay, Fate::Dies), at, delay + ms(3_000))
+}
+
+fn lost(loss: Loss) -> Trouble {
+    Trouble::new(Kind::LostReplica(loss), ONSET, Duration::ZERO)
+}
+
+/// Also asserts that clients without a confirmation lose something there.
+#[track_caller]
+fn assert_safe(scenario: &Scenario) {
+    let finding = judge(scenario);
+    assert!(finding.verdict <= Verdict::Recovered, "{finding:?}\n{scenario:?}");
+    let control = judge(&Scenario { setup: Setup::PLAIN, ..scenario.clone() });
+    assert_eq!(control.verdict, Verdict::Unsafe, "{scenario:?}");
+}
+
+async fn increment(client: &Client) -> Result<(), Error> {
+    let add = |count: &mut i64| {
+        *count += 1;
+        Ok(())
+    };
+    client.versioned::<i64>("value").default(0).update(add).await
+}
+
+/// Returns the time that 100 locks and updates take.
+async fn time_of_calls(client: &Client) -> Duration {
+    let began = now();
+    for number in 0..100 {
+        let guard = client.lock(format!("job:{number}")).acquire().await.unwrap();
+        increment(client).await.unwrap();
+        _ = guard.release().await.unwrap();
+    }
+    now() - began
+}
+
+#[test]
+fn server_without_a_replica_costs_no_round_trip_connection_or_key() {
+    let cost = |setup: Setup| {
+        simulate(0, async move {
+            Servers::start(0, 1, 0);
+            with(|it| it.latency = Latency::of(ms(10)));
+            let time = time_of_calls(&setup.connect(0).await).await;
+            with(|it| (time.as_millis(), it.sockets.len(), it.primary().key_count()))
+        })
+    };
+    for setup in SETUPS {
+        assert_eq!(cost(setup), cost(Setup { is_pooled: setup.is_pooled, ..Setup::PLAIN }));
+    }
+}
+
+#[test]
+fn replica_that_joins_is_awaited() {
+    let joins = Trouble::new(Kind::NewReplica, ONSET, ms(5_000));
+    let troubles = [joins, promotion(joins.end() + ms(5_000), ms(10_000))];
+    (0..2).flat_map(|replicas| variants(replicas, &troubles)).for_each(|it| assert_safe(&it));
+}
+
+#[test]
+fn replica_that_loads_its_first_copy_fails_no_call() {
+    let troubles = [Trouble::new(Kind::NewReplica, ONSET, ms(20_000))];
+    for scenario in (0..2).flat_map(|replicas| variants(replicas, &troubles)) {
+        let finding = judge(&scenario);
+        assert_eq!(finding.verdict, Verdict::Clean, "{finding:?}\n{scenario:?}");
+    }
+}
+
+#[test]
+fn replica_that_returns_after_the_pause_is_awaited_again() {
+    let away = Trouble::new(Kind::DeadReplica, ONSET, LONG);
+    variants(1, &[away, promotion(away.end() + ms(5_000), ms(10_000))])
+        .for_each(|it| assert_safe(&it));
+}
+
+#[test]
+fn replica_that_has_returned_unseen_gets_a_new_grace_period() {
+    for [away, quiet] in [false, true].map(unseen_return) {
+        let troubles = [away, quiet, promotion(quiet.end() - ms(1_000), ms(10_000))];
+        variants(1, &troubles).for_each(|it| assert_safe(&it));
+    }
+}
+
+#[test]
+fn old_connections_that_outlast_the_grace_period_confirm_nothing() {
+    let kind = Kind::Failover(Cause::EarlyPromotion, ms(3_000), Fate::StaysOpen(1_000));
+    let troubles = [Trouble::new(kind, ONSET, LONG)];
+    variants(1, &troubles).filter(|it| !it.hides_replicas).for_each(|it| assert_safe(&it));
+}
+
+/// No client can tell a promoted replica from a dead one, so the manual states this limit.
+#[test]
+fn endpoint_must_leave_a_replaced_primary_within_the_grace_period() {
+    variants(1, &[promotion(ONSET, DEFAULT_GRACE - ms(2_000))]).for_each(|it| assert_safe(&it));
+    for scenario in variants(1, &[promotion(ONSET, LONG)]) {
+        assert_eq!(judge(&scenario).verdict, Verdict::Unsafe, "{scenario:?}");
+    }
+}
+
+#[test]
+fn lost_replica_costs_one_pause() {
+    let end = ONSET + DEFAULT_GRACE * 3;
+    for (replicas, loss) in [1, 2].into_iter().flat_map(|it| LOSSES.map(|loss| (it, loss))) {
+        for scenario in variants(replicas, &[lost(loss)]) {
+            let history = Run::play(&scenario, end);
+            let failure = history.failure(&(ONSET + DEFAULT_GRACE + ms(5_000)..end));
+            assert_eq!(failure.as_ref().or(history.danger()), None, "{scenario:?}");
+        }
+    }
+}
+
+#[test]
+fn lost_replica_costs_nothing_after_the_pause() {
+    for (setup, loss) in SETUPS.into_iter().flat_map(|it| LOSSES.map(|loss| (it, loss))) {
+        simulate(0, async move {
+            Servers::start(0, 1, 1);
+            with(|it| it.latency = Latency::of(ms(10)));
+            let client = setup.connect(0).await;
+            increment(&client).await.unwrap();
+            drop(spawn(loss.play()));
+            sleep(ms(1)).await;
+            while increment(&client).await.is_err() {
+                assert!(now() < LONG, "{loss:?}, {setup:?}");
+            }
+            let time = time_of_calls(&client).await;
+            let plain = time_of_calls(&Setup::PLAIN.connect(1).await).await;
+            // The clients look at the record once a second.
+            assert!(time < plain.mul_f64(1.05), "{time:?} and {plain:?}: {loss:?}, {setup:?}");
+        });
+    }
+}
+
+#[test]
+fn stated_grace_period_ends_the_pause_sooner() {
+    let setup = Setup::stating(Confirm::degrading_after(1, GRACE));
+    let troubles = vec![lost(Loss::Retired)];
+    let finding = judge(&Scenario { replicas: 1, setup, troubles, ..Scenario::calm(0) });
+    assert_eq!(finding.verdict, Verdict::Recovered, "{finding:?}");
+}
+
+#[test]
+fn promoted_replica_goes_on_without_one_of_its_own() {
+    let failover = Trouble { lasts: LONG, ..promotion(ONSET, ms(2_000)) };
+    for listed in variants(1, &[failover]).filter(|it| !it.hides_replicas) {
+        let works = vec![Work::Lock, Work::Update, Work::Payment];
+        let scenario = Scenario { has_spare_replicas: false, works, ..listed };
+        let later = ONSET + ms(5_000)..failover.end();
+        assert_eq!(Run::play(&scenario, later.end).failure(&later), None, "{scenario:?}");
+    }
+}
+
+#[test]
+fn job_with_the_default_ttl_outlasts_a_pause() {
+    for (setup, loss) in SETUPS.into_iter().flat_map(|it| LOSSES.map(|loss| (it, loss))) {
+        // The pause may begin at any time between two renewals.
+        for age in [5, 20, 45, 46, 47, 100].map(Duration::from_secs) {
+            simulate(0, async move {
+                Servers::start(0, 1, 1);
+                let client = setup.connect(0).await;
+                let guard = client.lock("job").acquire().await.unwrap();
+                sleep(age).await;
+                drop(spawn(loss.play()));
+                sleep(DEFAULT_GRACE * 5).await;
+                assert!(guard.is_held(), "{loss:?} after {age:?}, {setup:?}");
+            });
+        }
+    }
+}
+
+#[test]
+fn update_stores_nothing_after_the_first_miss() {
+    for setup in [Setup::URL_ALONE, POOLED, Setup::stating(Confirm::replicas(1))] {
+        simulate(0, async move {
+            Servers::start(0, 1, 1);
+            let client = setup.connect(0).await;
+            increment(&client).await.unwrap();
+            with(|it| it.primary().replicas.clear());
+            for _ in 0..5 {
+                increment(&client).await.unwrap_err();
+            }
+            let value = Setup::PLAIN.connect(1).await.versioned::<i64>("value");
+            let stored = value.read().await.unwrap().unwrap().value;
+            assert!(stored <= 2, "{stored} with {setup:?}");
+        });
+    }
+}
+
+#[test]
+fn calls_go_on_behind_an_echo() {
+    for hidden in variants(1, &[lost(Loss::Retired)]).filter(|it| it.hides_replicas) {
+        let scenario = Scenario { front: Front::EchoingProxy, has_leader: true, ..hidden };
+        let span = START..ms(20_000);
+        assert_eq!(Run::play(&scenario, span.end).failure(&span), None, "{scenario:?}");
+    }
+}
