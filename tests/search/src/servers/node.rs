@@ -168,7 +168,7 @@ impl Node {
             }
         }
         if is_named("commandstats") {
-            text += "# Commandstats\r\n";
+            text += "# Commandstats\r\ncmdstat_info:calls=1,usec=1,usec_per_call=1.00\r\n";
             if syncs > 0 && !hides_replicas {
                 _ = write!(text, "cmdstat_psync:calls={syncs},usec=1,usec_per_call=1.00\r\n");
             }

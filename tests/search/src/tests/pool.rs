@@ -1,7 +1,9 @@
 //! Rules of the pool whose absence a retry would hide from the search.
 
+use std::time::Duration;
+
 use futures_util::future::join;
-use tairlock::{Client, Confirm};
+use tairlock::{Client, Confirm, Error};
 use tairlock_offline::world::{simulate, sleep, spawn, timeout};
 
 use crate::{
@@ -35,13 +37,27 @@ fn acquire_passes_writes_that_wait_for_a_replica() {
     });
 }
 
+/// After a miss, the result of a run is the only write of a value that is still sent.
 #[test]
-fn queued_writes_join_a_wait_for_a_replica() {
+fn queued_results_join_a_wait_for_a_replica() {
     simulate(0, async {
-        let (_client, plain) = crowded_pool().await;
+        Servers::start(0, 1, 1);
+        let client = Setup::stating(Confirm::replicas(1)).connect(0).await;
         for number in 0..WRITES {
-            let stored = plain.versioned::<i64>(number.to_string()).read().await.unwrap();
-            assert_eq!(stored.map(|it| it.value), Some(1), "write {number}");
+            let once = client.once(number.to_string());
+            let work = async move |_| {
+                sleep(ms(1_000) + ms(20) * number).await;
+                Ok::<_, Error>(number)
+            };
+            drop(spawn(async move { once.run(work).await }));
+        }
+        sleep(ms(500)).await;
+        with(|it| it.primary().replicas[0].pause(ms(10_000)));
+        sleep(ms(2_500)).await;
+        let plain = Setup::PLAIN.connect(1).await;
+        for number in 0..WRITES {
+            let once = plain.once(number.to_string()).wait(Duration::ZERO);
+            assert_eq!(once.run(async |_| Ok::<_, Error>(WRITES)).await.unwrap(), number);
         }
     });
 }
