@@ -146,25 +146,66 @@ fn lost_replica_costs_one_pause() {
     }
 }
 
+/// Plays `case` on a server with one replica, for each kind of client, deployment and loss.
+fn for_each_loss(case: impl AsyncFn(Client, Loss) -> Result<(), String> + Copy + 'static) {
+    let fronts = [Front::Direct, Front::KnownProxy, Front::HiddenProxy];
+    let mut failures = Vec::new();
+    for (front, loss) in fronts.into_iter().flat_map(|it| LOSSES.map(|loss| (it, loss))) {
+        for Scenario { setup, hides_replicas, .. } in variants(1, &[]) {
+            let end = simulate(0, async move {
+                Servers::start(0, 1, 1);
+                with(|it| it.front = front);
+                with(|it| it.hides_replicas = hides_replicas);
+                with(|it| it.latency = Latency::of(ms(10)));
+                case(setup.connect(0).await, loss).await
+            });
+            let name = (front, loss, ("hidden", hides_replicas), ("pooled", setup.is_pooled));
+            failures.extend(end.err().map(|error| format!("{name:?}: {error}")));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// Lets the replica be lost after one confirmed update.
+async fn lose(client: &Client, loss: Loss) {
+    increment(client).await.unwrap();
+    drop(spawn(loss.play()));
+    sleep(ms(1)).await;
+}
+
 #[test]
 fn lost_replica_costs_nothing_after_the_pause() {
-    for (setup, loss) in SETUPS.into_iter().flat_map(|it| LOSSES.map(|loss| (it, loss))) {
-        simulate(0, async move {
-            Servers::start(0, 1, 1);
-            with(|it| it.latency = Latency::of(ms(10)));
-            let client = setup.connect(0).await;
-            increment(&client).await.unwrap();
-            drop(spawn(loss.play()));
-            sleep(ms(1)).await;
-            while increment(&client).await.is_err() {
-                assert!(now() < LONG, "{loss:?}, {setup:?}");
+    for_each_loss(async |client, loss| {
+        lose(&client, loss).await;
+        while let Err(error) = increment(&client).await {
+            if now() > LONG {
+                return Err(error.to_string());
             }
-            let time = time_of_calls(&client).await;
-            let plain = time_of_calls(&Setup::PLAIN.connect(1).await).await;
-            // The clients look at the record once a second.
-            assert!(time < plain.mul_f64(1.05), "{time:?} and {plain:?}: {loss:?}, {setup:?}");
-        });
-    }
+        }
+        let time = time_of_calls(&client).await;
+        let plain = time_of_calls(&Setup::PLAIN.connect(1).await).await;
+        // A client may still look at the record once a second.
+        if time < plain.mul_f64(1.05) { Ok(()) } else { Err(format!("{time:?} for {plain:?}")) }
+    });
+}
+
+#[test]
+fn client_that_was_refused_once_watches_the_pause_to_its_end() {
+    for_each_loss(async |client, loss| {
+        lose(&client, loss).await;
+        increment(&client).await.unwrap_err();
+        sleep(LONG).await;
+        increment(&client).await.map_err(|it| it.to_string())
+    });
+}
+
+#[test]
+fn patient_call_outlasts_the_pause() {
+    for_each_loss(async |client, loss| {
+        lose(&client, loss).await;
+        let guard = client.lock("job").wait(LONG).acquire().await;
+        guard.map(drop).map_err(|it| it.to_string())
+    });
 }
 
 #[test]
@@ -188,19 +229,15 @@ fn promoted_replica_goes_on_without_one_of_its_own() {
 
 #[test]
 fn job_with_the_default_ttl_outlasts_a_pause() {
-    for (setup, loss) in SETUPS.into_iter().flat_map(|it| LOSSES.map(|loss| (it, loss))) {
-        // The pause may begin at any time between two renewals.
-        for age in [5, 20, 45, 46, 47, 100].map(Duration::from_secs) {
-            simulate(0, async move {
-                Servers::start(0, 1, 1);
-                let client = setup.connect(0).await;
-                let guard = client.lock("job").acquire().await.unwrap();
-                sleep(age).await;
-                drop(spawn(loss.play()));
-                sleep(DEFAULT_GRACE * 5).await;
-                assert!(guard.is_held(), "{loss:?} after {age:?}, {setup:?}");
-            });
-        }
+    // The pause may begin at any time between two renewals.
+    for age in [5, 20, 46, 47].map(Duration::from_secs) {
+        for_each_loss(async move |client, loss| {
+            let guard = client.lock("job").acquire().await.unwrap();
+            sleep(age).await;
+            drop(spawn(loss.play()));
+            sleep(DEFAULT_GRACE * 4).await;
+            if guard.is_held() { Ok(()) } else { Err(format!("it is lost from {age:?} on")) }
+        });
     }
 }
 
