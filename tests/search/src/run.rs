@@ -121,11 +121,12 @@ impl Run {
         while now() < end + LONGEST_CALL {
             let gap = exponential(&mut arrivals);
             sleep(Duration::from_micros((gap * 1e6) as u64) / self.scenario.rate).await;
+            let (client, work) =
+                (arrivals.below(self.clients.len()), arrivals.below(self.scenario.works.len()));
+            // The draws come first, so that the later calls are those of the control.
             if self.scenario.is_quiet_at(now()) {
                 continue;
             }
-            let (client, work) =
-                (arrivals.below(self.clients.len()), arrivals.below(self.scenario.works.len()));
             self.call(client, Some(work));
             if needs_leader && self.ledger.holders(LEADER) == 0 {
                 self.incident("nobody leads".into());

@@ -125,6 +125,22 @@ fn old_connections_that_outlast_the_grace_period_confirm_nothing() {
     variants(1, &troubles).filter(|it| !it.hides_replicas).for_each(|it| assert_safe(&it));
 }
 
+/// A promoted replica needs no replica of its own, while waits on the old primary are under way.
+#[test]
+fn number_of_the_new_primary_confirms_nothing_on_the_old_one() {
+    for seed in 0..40 {
+        let delay = ms(2_000) + ms(130) * seed;
+        let kind = Kind::Failover(Cause::StalledReplication, delay, Fate::StaysOpen(500));
+        for listed in
+            variants(1, &[Trouble::new(kind, ONSET, LONG)]).filter(|it| !it.hides_replicas)
+        {
+            let scenario =
+                Scenario { seed: seed.into(), has_spare_replicas: false, rate: 10, ..listed };
+            assert_eq!(Run::play(&scenario, ms(15_000)).danger(), None, "{scenario:?}");
+        }
+    }
+}
+
 /// No client can tell a promoted replica from a dead one, so the manual states this limit.
 #[test]
 fn endpoint_must_leave_a_replaced_primary_within_the_grace_period() {
