@@ -68,7 +68,7 @@ pub fn unseen_return(is_cut_off: bool) -> [Trouble; 2] {
 }
 
 fn loss(it: &mut Random, at: Duration) -> Trouble {
-    let late = Loss::Late(ms(it.pick(&[4_000, 8_000, 20_000])));
+    let late = Loss::Late(ms(it.pick(&[2_500, 8_000, 20_000])));
     let loss = it.pick(&[Loss::Retired, Loss::Retired, Loss::Hung, late, Loss::CrashLoop]);
     Trouble::new(Kind::LostReplica(loss), at, Duration::ZERO)
 }

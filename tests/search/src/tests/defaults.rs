@@ -189,6 +189,18 @@ async fn lose(client: &Client, loss: Loss) {
     sleep(ms(1)).await;
 }
 
+/// Patient calls succeed meanwhile, which must not restart the period for the others.
+#[test]
+fn replica_that_only_patient_calls_can_await_is_given_up() {
+    let later = ONSET + LONG..ONSET + LONG * 2;
+    for front in [Front::Direct, Front::KnownProxy, Front::HiddenProxy] {
+        for late in variants(1, &[lost(Loss::Late(ms(2_500)))]) {
+            let scenario = Scenario { front, wait: Duration::ZERO, ..late };
+            assert_eq!(Run::play(&scenario, later.end).failure(&later), None, "{scenario:?}");
+        }
+    }
+}
+
 #[test]
 fn lost_replica_costs_nothing_after_the_pause() {
     for_each_loss(async |client, loss| {
