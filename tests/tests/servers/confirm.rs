@@ -16,6 +16,7 @@ use tairlock_tests::{
     deployment::Replicated,
     driver::{Driver, LockOptions, TestClient},
     proxy::Fault,
+    real_time::wait_until,
     server::Builder,
 };
 
@@ -46,6 +47,15 @@ pub(crate) fn pair(server: fn() -> Builder) -> (Replicated, Proxy) {
 
 pub(crate) fn exists(server: &Server, key: &str) -> bool {
     redis::cmd("EXISTS").arg(key).query(&mut server.cli()).expect("EXISTS")
+}
+
+/// Takes locks until `client` waits for a hidden replica, which its first count can miss on a busy
+/// machine. `WAIT 1 1` only checks the command.
+pub(crate) fn await_count(client: &dyn TestClient, proxy: &Proxy) {
+    wait_until("the client has counted the replica", || {
+        _ = client.try_acquire(&LockOptions::new("order:counted"));
+        proxy.commands().iter().any(|it| it.is("WAIT 1") && !it.is("WAIT 1 1"))
+    });
 }
 
 /// Returns the error of a confirmed acquire, and how long it took.

@@ -26,8 +26,8 @@ use tairlock_tests::{
 };
 
 use crate::{
-    HANG_TIMEOUT, client_at, fairness::await_queue_length, for_each_driver, patient_client_at,
-    refusal, take,
+    HANG_TIMEOUT, client_at, confirm::await_count, fairness::await_queue_length, for_each_driver,
+    patient_client_at, refusal, take,
 };
 
 for_each_driver!(
@@ -222,8 +222,8 @@ fn no_result_rests_on_a_replica(driver: &dyn Driver) {
 
 fn default_waits_for_a_hidden_replica_unless_a_proxy_keeps_it_from_that(driver: &dyn Driver) {
     let hosted = Hosted::replicated(|_| Profile::TairStandard);
-    let waiting = client_at(driver, hosted.url());
-    take(&*waiting, &LockOptions::new("confirmed"));
+    let waiting = patient_client_at(driver, hosted.url());
+    await_count(&*waiting, hosted.proxy());
     hosted.link().hold();
     let error = refusal(&*waiting, &LockOptions::new("refused"));
     assert!(matches!(error, Error::NotReplicated { acked: 0, required: 1, .. }), "{error}");

@@ -5,16 +5,16 @@ use std::{thread, time::Duration};
 use tairlock::{BackendError, BackendErrorKind, Confirm, Error, LossReason, ReleaseOutcome};
 use tairlock_tests::{
     Server,
-    deployment::Replicated,
     documented::permissions as rules,
-    driver::{Driver, LockOptions, Part, TestClient, ValueOptions},
+    driver::{Config, Driver, LockOptions, Part, TestClient, ValueOptions},
 };
 
 use crate::{
     HANG_TIMEOUT, client_at,
+    confirm::{await_count, pair},
     contention::{await_tracked, delete},
     fairness::await_queue_length,
-    for_each_driver, refusal, take, try_client_at,
+    for_each_driver, patient_client_at, refusal, take,
 };
 
 for_each_driver!(
@@ -83,20 +83,26 @@ fn documented_permissions_are_enough(driver: &dyn Driver) {
 }
 
 fn replica_needs_only_the_permission_to_wait(driver: &dyn Driver) {
-    let deployment = Replicated::start(Server::redis7, 1).expect("a replica");
+    let (deployment, proxy) = pair(Server::redis7);
     let (server, wait) = (deployment.primary(), rules("confirmation by replicas"));
     assert_eq!(wait, "+wait");
     check_each_row(driver, server, &wait);
 
     let basis = ["locks", "versioned values"].map(rules).join(" ");
     let url = url_with(server, "sees", &format!("{basis} +info"));
-    let error = try_client_at(driver, url).map(drop).expect_err("it cannot wait");
+    let error = driver.connect(&Config::patient(url)).map(drop).expect_err("it cannot wait");
     assert_eq!(error.backend_error().map(BackendError::kind), Some(BackendErrorKind::Permission));
-    assert!(["+wait", "Confirm::none()"].iter().all(|it| error.to_string().contains(it)), "{error}");
+    assert!(
+        ["+wait", "Confirm::none()"].iter().all(|it| error.to_string().contains(it)),
+        "{error}"
+    );
 
     // This user can neither list the replica nor store its number, and still waits for it.
-    let client = client_at(driver, url_with(server, "waits", &format!("{basis} {wait}")));
-    let value = client.value(&ValueOptions::new("order:6"));
+    url_with(server, "waits", &format!("{basis} {wait}"));
+    let client = patient_client_at(driver, format!("redis://waits:secret@{}/", proxy.addr()));
+    await_count(&*client, &proxy);
+    let value =
+        client.value(&ValueOptions { timeout: HANG_TIMEOUT, ..ValueOptions::new("order:6") });
     value.create(b"1").expect("create");
     deployment.link(0).stall();
     let error = refusal(&*client, &LockOptions::new("order:7"));
@@ -122,7 +128,7 @@ fn check_each_row(driver: &dyn Driver, server: &Server, further: &str) {
         let needs_locks = ["fences", "confirmation by replicas"].contains(&purpose);
         let rules =
             format!("{} {} {further}", rules(purpose), if needs_locks { &basis } else { "" });
-        check(&*client_at(driver, url_with(server, &format!("user{nth}"), &rules)));
+        check(&*patient_client_at(driver, url_with(server, &format!("user{nth}"), &rules)));
     }
 }
 
