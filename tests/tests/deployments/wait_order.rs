@@ -99,7 +99,7 @@ fn endpoint_gets_nothing_long_behind_a_wait(driver: &dyn Driver) {
         check("dead");
         if confirm == DEGRADING {
             pass_grace_period(primary);
-            // The census must also decide where its digest is of no use.
+            // The record must also be kept where a digest is of no use.
             _ = take(&*client, &LockOptions::new("k").ttl(600_000).wait(60_000)).release();
             check("degraded");
         }
@@ -160,8 +160,8 @@ fn record_is_read_without_a_further_round_trip(driver: &dyn Driver) {
     });
 }
 
-/// On Redis 7.0, the `WAIT 0` before that script no longer counts a replica that has just
-/// acknowledged. A user without `EVALSHA` then sent hundreds of waits for one lock.
+/// On Redis 7.0, a `WAIT 0` beside that script does not count a replica that has just acknowledged.
+/// A user without `EVALSHA` once sent hundreds of waits for one lock for that reason.
 fn record_by_its_script_keeps_the_acknowledgement(driver: &dyn Driver) {
     let servers = Replicated::start(Server::redis7, 2).expect("servers");
     let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
