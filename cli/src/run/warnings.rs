@@ -82,7 +82,8 @@ impl fmt::Display for Warning {
             None => write!(
                 f,
                 "{server} cannot wait for replicas, so a failover can run the command twice: \
-                 {cause}; connect directly to a server that has WAIT, or accept that with {OPT_OUT}"
+                 {cause}; connect directly to a server that has WAIT, as a user with `+wait`, or \
+                 accept that with {OPT_OUT}"
             ),
         }
     }

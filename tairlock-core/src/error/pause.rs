@@ -56,7 +56,7 @@ impl Pause {
         let first = match (self.ttls, &self.obstacle) {
             (Some((_, lasting)), _) => format!("set `ttl` to {lasting:?}").into(),
             (None, Some((_, remedy))) => remedy.clone(),
-            (None, None) => await_replicas!("").into(),
+            (None, None) => await_replicas!(", or wait until the pause has ended").into(),
         };
         format!("{first}; or {OPT_OUT}")
     }
