@@ -27,8 +27,11 @@ for_each_driver!(unconfirmed_lock_has_two_holders, confirmed_lock_has_a_single_h
 const FAILOVERS: u32 = 10;
 const TTL: u64 = 1_200;
 
+/// Returns a client that confirms only the locks that say so. By default, the promoted replica
+/// would grant nothing until every former lease had ended.
 fn client_of(driver: &dyn Driver, server: &Server) -> Box<dyn TestClient> {
-    driver.connect(&Config::at(server.url())).unwrap_or_else(|error| panic!("connecting: {error}"))
+    let config = Config { confirm: Some(Confirm::none()), ..Config::at(server.url()) };
+    driver.connect(&config).unwrap_or_else(|error| panic!("connecting: {error}"))
 }
 
 fn by_one() -> Confirm {
@@ -53,7 +56,7 @@ fn unconfirmed_lock_has_two_holders(driver: &dyn Driver) {
     let mut deployment = pair(0);
     let (old, new) =
         (client_of(driver, deployment.primary()), client_of(driver, deployment.replica(0)));
-    let options = LockOptions::new("k").fenced().confirm(Confirm::none());
+    let options = LockOptions::new("k").fenced();
     deployment.link(0).stall();
     let first = old.acquire(&options).expect("a free lock");
     // An acquire with confirmation fails.
@@ -188,9 +191,8 @@ fn survive(driver: &dyn Driver, nth: u32, mut random: Random) -> Stats {
         at_stake = u32::from(checker.is_held());
         fail_over(&mut deployment);
         checker.dead.store(true, Ordering::Relaxed);
-        // The default would pause for the missing replica, until every former lease has ended.
         let heirs = heir
-            .acquire(&LockOptions::new("k").ttl(TTL).wait(10_000).confirm(Confirm::none()))
+            .acquire(&LockOptions::new("k").ttl(TTL).wait(10_000))
             .expect("nobody has it for ever");
         checker.grant(heirs.lease());
         drop(heirs);
