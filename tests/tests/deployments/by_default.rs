@@ -355,7 +355,7 @@ fn brief_loss_of_permissions_does_not_end_the_confirmation() {
     grant(&*client, "before");
     send::<()>(servers.primary(), "ACL SETUSER app -wait -info");
     send::<()>(servers.primary(), "CLIENT KILL USER app");
-    let refused = client.acquire(&LockOptions::new("meanwhile").wait(HANG_TIMEOUT));
+    let refused = client.acquire(&LockOptions::new("meanwhile").wait(120_000));
     assert_eq!(kind(refused.map(drop)), BackendErrorKind::Permission);
     send::<()>(servers.primary(), "ACL SETUSER app +@all");
     grant(&*client, "after");
