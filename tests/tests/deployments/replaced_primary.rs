@@ -193,17 +193,18 @@ fn alternating_endpoint_moves_no_client_back(driver: &dyn Driver) {
     it.proxy.retarget(it.servers.replica(0).addr());
     let client = it.client(driver, CONFIRM);
     // The plain connection compares its server now, so that only probes ask later.
-    client.value(&value("v")).read().expect("a read");
-    it.proxy.clear();
+    client.value(&value("w")).overwrite(b"new").expect("a write");
+    client.value(&value("w")).read().expect("a read");
     it.proxy.retarget(it.servers.primary().addr());
     // The new primary begins a period of its own, in which the probes reach the old one.
     set_record(it.servers.replica(0), "1 - - - - -");
     await_refusal(&*client, "so writes pause");
     [it.servers.primary(), it.servers.replica(0)].into_iter().for_each(end_grace_period);
     await_refusal(&*client, UNREACHED);
+    let read = client.value(&value("w")).read().expect("a read");
+    assert_eq!(read.expect("the value of the new primary").value, b"new");
     it.proxy.retarget(it.servers.replica(0).addr());
     credit(&*client);
-    assert_one_connection_has_waited(&it);
     grant(&*client, "k");
     pay(&*client, b"first");
     assert_survived(driver, &it);
