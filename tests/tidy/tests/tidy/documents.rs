@@ -157,7 +157,7 @@ fn checklist_outlasts_the_pause_of_each_deployment() {
     let split_vote = number_after(&production, "the failover then takes about ");
     let silent_replica = number_after(&production, "\nrepl-timeout ");
     let node_timeouts = number_after(&deployments, "twice `cluster-node-timeout`: ");
-    let grace = number_after(&deployments, "After the grace period of ");
+    let grace = number_after(&deployments, "The grace period of ");
     let switchover = number_after(&tair, "up to 30 s, and ");
     // A call is promised to outlast a missing replica only for this share of its time.
     let percent = number_after(&page("reference/reliability.md"), "It may be away for ");
