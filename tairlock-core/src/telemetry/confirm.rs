@@ -51,8 +51,8 @@ impl ConfirmTelemetry {
             }
             return;
         }
-        let pause = lock_ignoring_poison(&self.troubles).pause.take();
-        drop(pause);
+        // Bound, so that the gauge's recorder is not called under the mutex.
+        let _pause = lock_ignoring_poison(&self.troubles).pause.take();
         if self.is_new(if acked == 0 { Trouble::SingleCopy } else { Trouble::Degraded }) {
             emit!(
                 warn,
