@@ -60,7 +60,7 @@ fn expand(name: &'static str, args: Tokens, mut item: Tokens) -> Tokens {
     }
     let mut errors = Errors::default();
     let (groups, mut item) = attribute_order::take(name, args, item);
-    let warnings = lints::Warnings::find(&groups, &item);
+    let warnings = lints::Warnings::find(&groups, &item, &mut errors);
     for group in groups.into_iter().rev() {
         item = expand_group(group, item).unwrap_or_else(|InvalidItem { error, item }| {
             errors.add(error);

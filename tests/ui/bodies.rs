@@ -2,39 +2,59 @@
 #![deny(deprecated, unfulfilled_lint_expectations)]
 #![allow(unused)]
 
-use futures_util::future::BoxFuture;
+use std::{
+    future::ready,
+    sync::mpsc::{Sender, channel},
+};
+
+use futures_util::future::{BoxFuture, FutureExt};
 use tairlock::{distributed_lock, optimistic_retry, run_once};
 use tracing::{Instrument, Span, info_span, instrument};
 
+type AnyError = Box<dyn std::error::Error + Send + Sync>;
 type Done = Result<(), tairlock::Error>;
 
-macro_rules! returns_early {
-    ($(#[$($attribute:tt)*])* $name:ident($($parameters:tt)*)) => {
-        $(#[$($attribute)*])*
-        fn $name(is_early: bool, $($parameters)*) -> BoxFuture<'static, Done> {
-            if is_early {
-                return Box::pin(async { Ok(()) });
-            }
-            Box::pin(async move { Ok(()) })
-        }
-    };
+async fn work() -> Done {
+    Ok(())
 }
-returns_early!(
-    #[expect(deprecated)]
-    #[distributed_lock(key = "k")]
-    before_lock()
-);
-returns_early!(
-    #[expect(deprecated)]
-    #[run_once(key = "k")]
-    before_run()
-);
-returns_early!(
-    #[expect(deprecated)]
-    #[optimistic_retry]
-    before_retry()
-);
-returns_early!(#[optimistic_retry(key = "k")] before_update(#[value] n: &mut u8));
+
+#[optimistic_retry(key = "k")]
+fn returns_before_update(#[value] n: &mut u8, is_early: bool) -> BoxFuture<'static, Done> {
+    if is_early {
+        return Box::pin(work());
+    }
+    Box::pin(async move { Ok(()) })
+}
+
+#[distributed_lock(key = "k")]
+fn returns_finished_results(kind: u8) -> BoxFuture<'static, Result<Option<u8>, AnyError>> {
+    match kind {
+        0 => return Box::pin(std::future::ready(Ok(Some(kind + 1)))),
+        1 => return ready(Ok(None)).boxed(),
+        2 => return futures_util::future::err("invalid".into()).boxed(),
+        3 => return Box::pin(async move { Ok(Some(kind)) }),
+        4 => return Box::pin(async move { Err(format!("invalid: {kind}").into()) }),
+        _ => {}
+    }
+    Box::pin(async move { Ok(None) })
+}
+
+struct Unlocked(BoxFuture<'static, Done>);
+
+#[distributed_lock(key = "k")]
+async fn returns_future_on_purpose() -> Result<Unlocked, tairlock::Error> {
+    Ok(Unlocked(Box::pin(work())))
+}
+
+#[distributed_lock(key = "k")]
+async fn returns_queue_of_futures() -> Result<Sender<BoxFuture<'static, ()>>, tairlock::Error> {
+    Ok(channel().0)
+}
+
+#[distributed_lock(key = "k")]
+async fn returns_any_type<T>(value: T) -> Result<(T, impl Copy), tairlock::Error> {
+    Ok((value, 1))
+}
 
 #[distributed_lock(key = "k")]
 fn other_returns() -> BoxFuture<'static, Done> {
@@ -200,15 +220,4 @@ mod beside_unit_structs {
             Ok(())
         }
     }
-}
-
-type Later = BoxFuture<'static, Done>;
-
-#[expect(deprecated)]
-#[distributed_lock(key = "k")]
-fn returns_early_behind_an_alias(is_early: bool) -> Later {
-    if is_early {
-        return Box::pin(async { Ok(()) });
-    }
-    Box::pin(async move { Ok(()) })
 }

@@ -101,14 +101,14 @@ pub async fn others(key: u8, keys: &str, when: bool, lock: u8, output: u8) -> Lo
 }
 
 /// The same.
-#[distributed_lock(keys = keys, on_busy = skip, when = key > 1, using = blocking())]
+#[distributed_lock(keys = keys, on_busy = skip, when = key > 1, using = blocking(), or_else = |_error| ::core::option::Option::None)]
 #[must_use]
 pub fn others_blocking(key: u8, keys: Vec<String>, lock: usize) -> ::core::option::Option<usize> {
     ::core::option::Option::Some(keys.len() + lock)
 }
 
 /// Skipped, on one line.
-#[distributed_lock(key = "skipped", on_busy = skip)]
+#[distributed_lock(key = "skipped", on_busy = skip, or_else = |_error| nothing_at_all())]
 pub async fn skipped() { nothing_at_all(); }
 
 /// A function on one line, with one expression.

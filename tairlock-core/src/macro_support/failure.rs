@@ -56,21 +56,10 @@ pub const fn or_else<T, O: FnOnce(Error) -> T>(on_error: O) -> FailurePolicy<T, 
     }
 }
 
-/// Returns the skip value if the lock is busy. Otherwise returns the error, or the skip value if the type cannot
-/// carry one.
+/// Returns the skip value if the lock is busy. Otherwise returns the error.
 #[must_use]
 pub fn skip<T: SkipOrError>() -> FailurePolicy<T, fn(Error) -> T> {
-    let (skipped, on_lease_lost) =
-        (Some(T::skipped as fn() -> T), Some(T::with_lease_lost as fn(T, Error) -> T));
-    FailurePolicy {
-        on_error: T::from_failure,
-        skipped,
-        on_lease_lost,
-        cancels_body: true,
-        cancel_warning: None,
-        is_under_once: false,
-        ends_run: false,
-    }
+    FailurePolicy { skipped: Some(T::skipped), ..outcome() }
 }
 
 /// Returns the skip value if the lock is busy. Otherwise returns the result of `on_error`.

@@ -2,7 +2,7 @@
 //!
 //! Such types can carry a lock's error, or have a value for a skipped call.
 
-use crate::{Error, telemetry};
+use crate::Error;
 
 /// A return type that can carry the error of a lock that was not acquired, or of a lease that was lost.
 #[diagnostic::on_unimplemented(
@@ -52,17 +52,12 @@ pub trait SkipValue: Sized {
     message = "with `on_busy = skip` a function must be able to say that it did nothing, or that its \
                lock failed",
     label = "this type has no value for a call that was skipped, or cannot carry a `tairlock::Error`",
-    note = "return `()`, `Option<_>`, `Result<(), E>` or `Result<Option<_>, E>` where `E: \
-            From<tairlock::Error>`; or say what to return for other errors with `or_else = |error| value`"
+    note = "return `Result<(), E>` or `Result<Option<_>, E>` where `E: From<tairlock::Error>`, so that an \
+            outage does not look like a busy lock",
+    note = "to keep `()` or `Option<_>`, handle the other errors in the attribute, as in \
+            `or_else = |error| eprintln!(\"{{error}}\")` or `or_else = |error| {{ …; None }}`"
 )]
-pub trait SkipOrError: SkipValue {
-    /// Returns the result of a call whose lock failed but was not busy. The body did not run.
-    fn from_failure(error: Error) -> Self;
-
-    /// Returns the result of a call whose body ran to its end although the lease was lost.
-    #[must_use]
-    fn with_lease_lost(self, error: Error) -> Self;
-}
+pub trait SkipOrError: SkipValue + FromLockError {}
 
 #[diagnostic::do_not_recommend]
 impl SkipValue for () {
@@ -91,69 +86,4 @@ impl<T, E> SkipValue for Result<Option<T>, E> {
 }
 
 #[diagnostic::do_not_recommend]
-impl SkipOrError for () {
-    fn from_failure(error: Error) {
-        report(&error);
-    }
-
-    fn with_lease_lost(self, error: Error) {
-        report(&error);
-    }
-}
-
-#[diagnostic::do_not_recommend]
-impl<T> SkipOrError for Option<T> {
-    fn from_failure(error: Error) -> Self {
-        report(&error);
-        None
-    }
-
-    fn with_lease_lost(self, error: Error) -> Self {
-        report(&error);
-        None
-    }
-}
-
-/// Reports an error that the function cannot return. The metrics count it as that of any other call.
-///
-/// # Panics
-/// If there is no default client. That is a mistake in the program, which no later call repairs: a job would never run,
-/// and look like one that another machine has done.
-fn report(error: &Error) {
-    telemetry::log_unreportable(error);
-    assert!(!matches!(error, Error::NoDefaultClient), "{error}");
-}
-
-#[diagnostic::do_not_recommend]
-impl<T, E: From<Error>> SkipOrError for Result<T, E>
-where
-    Self: SkipValue,
-{
-    fn from_failure(error: Error) -> Self {
-        Err(error.into())
-    }
-
-    fn with_lease_lost(self, error: Error) -> Self {
-        FromLockError::with_lease_lost(self, error)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn missing_default_client_is_not_mistaken_for_a_skip() {
-        for call in [
-            || SkipOrError::from_failure(Error::NoDefaultClient),
-            || {
-                let _: Option<u8> = SkipOrError::from_failure(Error::NoDefaultClient);
-            },
-        ] {
-            assert!(std::panic::catch_unwind(call).is_err());
-        }
-        let returned: Result<(), Error> = SkipOrError::from_failure(Error::NoDefaultClient);
-        assert!(matches!(returned, Err(Error::NoDefaultClient)));
-        assert_eq!(<Option<u8>>::from_failure(Error::Closed), None);
-    }
-}
+impl<T, E: From<Error>> SkipOrError for Result<T, E> where Self: SkipValue {}

@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::{
     failure, key,
     key::AttributeKey,
-    output::SkipOrError,
     retry,
     run_once::{run_or_else, run_outcome},
     time,
@@ -71,18 +70,6 @@ fn lost_lease_cancels_the_body_by_default() {
     let policy = failure::outcome::<Result<(), Error>>;
     assert!(policy().cancels_body());
     assert!(!policy().finish().cancels_body());
-}
-
-#[test]
-fn loss_that_cannot_be_returned_is_reported() {
-    assert_eq!(Some(1).with_lease_lost(Error::Closed), None);
-    // The report of this error panics, so it shows without a subscriber.
-    for call in [
-        || ().with_lease_lost(Error::NoDefaultClient),
-        || _ = Some(1).with_lease_lost(Error::NoDefaultClient),
-    ] {
-        assert!(std::panic::catch_unwind(call).is_err());
-    }
 }
 
 #[test]

@@ -1,24 +1,26 @@
-//! Warnings about attributes that compile, and do not do what their author means.
+//! Attributes that could expand, but would not do what their author means.
 //!
-//! A stable compiler lets a macro warn only through a lint, so each warning is the use of a deprecated item. `#[allow(deprecated)]`
-//! on the function silences it.
+//! A mistake that gives wrong results is an error, and the others are warnings. A stable compiler
+//! lets a macro warn only through a lint, so each warning is the use of a deprecated item.
+//! `#[allow(deprecated)]` on the function silences it.
 
+mod double_braces;
 mod early_return;
 mod rewritten;
 mod span_record;
 
 use proc_macro2::{Group, Ident, Span, TokenStream};
 use quote::{ToTokens, quote_spanned};
-use syn::{Block, Expr, FnArg, Stmt, Token, ext::IdentExt, parse::Parser, spanned::Spanned};
+use syn::{Block, Expr, FnArg, Stmt, Token, parse::Parser, spanned::Spanned};
 
 use crate::syntax::{
-    arguments::{argument_names, mentions},
+    arguments::argument_names,
     async_body::{BodyKind, returns_future},
     attribute_order::{AttributeGroup, DISTRIBUTED_LOCK, OPTIMISTIC_RETRY, OwnAttribute, RUN_ONCE},
     function::{Body, Function},
     instrument::is_instrument,
-    key_template::{Key, Part},
     option_table::parse_options,
+    validate::Errors,
 };
 
 /// The statements that make the compiler warn about one function.
@@ -26,8 +28,8 @@ use crate::syntax::{
 pub(crate) struct Warnings(TokenStream);
 
 impl Warnings {
-    /// Examines the attributes of `item`, the uppermost first.
-    pub(crate) fn find(groups: &[AttributeGroup], item: &TokenStream) -> Self {
+    /// Examines the attributes of `item`, the uppermost first, and adds to `errors`.
+    pub(crate) fn find(groups: &[AttributeGroup], item: &TokenStream, errors: &mut Errors) -> Self {
         let mut warnings = Self::default();
         let arguments = passed_arguments(item);
         let attributes: Vec<_> = groups
@@ -37,8 +39,10 @@ impl Warnings {
         for (at, attribute) in attributes.iter().enumerate() {
             let above = &attributes[..at];
             warnings.lock_below_update(attribute, above);
+            for key in attribute.keys().into_iter().chain(attribute.get("fingerprint")) {
+                double_braces::check(key, attribute.get("using"), &arguments, errors);
+            }
             for key in attribute.keys() {
-                warnings.escaped_argument(key, attribute, &arguments);
                 warnings.same_key(key, attribute, above);
             }
         }
@@ -46,12 +50,19 @@ impl Warnings {
             && let Body::Block(body) = &function.body
         {
             let accepts_any_result = groups.iter().all(|group| group.accepts_any_result);
-            if returns_future(&function.sig, body, accepts_any_result) {
-                warnings.early_return(&function, body, &attributes);
+            // A branch in front of the block cannot reach a `#[value]`, so it misses no update.
+            if function.sig.asyncness.is_none()
+                && !attributes.iter().all(Attribute::updates_value)
+                && returns_future(&function.sig, body, accepts_any_result)
+            {
+                early_return::check(&statements(body), errors);
             }
             let kind = BodyKind::of(&function.sig, body, accepts_any_result);
             warnings.lost_record(&function, body, kind, &attributes);
-            attributes.iter().for_each(|attribute| warnings.rewritten(&function, attribute));
+            for attribute in &attributes {
+                check_not_doubled(&function, attribute, errors);
+                warnings.wrapped_result(&function, attribute);
+            }
         }
         warnings
     }
@@ -67,33 +78,6 @@ impl Warnings {
         let mut item = TokenStream::new();
         function.with_body(&self.0, &mut item);
         item
-    }
-
-    /// Warns about `{{user}}`, which is constant text, where `user` is an argument.
-    fn escaped_argument(&mut self, key: &Expr, attribute: &Attribute, arguments: &[Ident]) {
-        let Ok(template) = Key::new(key.clone()) else { return };
-        let Key::Template(parts) = &template else { return };
-        // The tag is meant as a constant in `{{order}}:{order.id}`, and in `{{bank}}` beside `using = bank.client`.
-        let mut other_uses = template.user_tokens();
-        attribute.get("using").to_tokens(&mut other_uses);
-        for part in parts {
-            let Part::Literal(text, span) = part else { continue };
-            for (tag, _) in text.split('{').skip(1).filter_map(|rest| rest.split_once('}')) {
-                let name = tag.trim_end_matches(":raw").split('.').next().unwrap_or_default();
-                let Some(argument) = arguments.iter().find(|it| it.unraw() == name) else {
-                    continue;
-                };
-                if tag == name && mentions(other_uses.clone(), argument) {
-                    continue;
-                }
-                let placeholder = format!("{{{tag}}}");
-                let message = format!(
-                    "`{{{placeholder}}}` is the constant text `{placeholder}`, whatever `{name}` is: write \
-                     `{{{{{placeholder}}}}}` to make its value the hash tag, or `{placeholder}` for no hash tag"
-                );
-                self.add("argument_in_double_braces", *span, &message);
-            }
-        }
     }
 
     /// Warns about a lock that each attempt of an update takes anew.
@@ -128,19 +112,6 @@ impl Warnings {
         }
     }
 
-    /// Warns about a `return` in front of the async block that ends a plain function.
-    fn early_return(&mut self, function: &Function, body: &Group, attributes: &[Attribute]) {
-        // Such a branch cannot reach a `#[value]`, so it misses nothing of an update.
-        if function.sig.asyncness.is_some() || attributes.iter().all(Attribute::updates_value) {
-            return;
-        }
-        let message = "the attribute covers only the last async block, so the future that is \
-                       returned here runs unprotected: move this branch into that block";
-        for span in early_return::find(&statements(body)) {
-            self.add("return_before_async_block", span, message);
-        }
-    }
-
     /// Warns about a field that is meant for a span outside of the lock.
     fn lost_record(
         &mut self,
@@ -168,19 +139,8 @@ impl Warnings {
         }
     }
 
-    /// Warns about a function that `#[cached]` has doubled, or whose result `#[Object]` has wrapped.
-    fn rewritten(&mut self, Function { sig, .. }: &Function, attribute: &Attribute) {
-        if attribute.name != OPTIMISTIC_RETRY
-            && attribute.collides_with(attribute)
-            && rewritten::is_copy_of_cached(&sig.ident)
-        {
-            let message = format!(
-                "the caching attribute applies `#[{0}]` twice, so the body never runs under it: put \
-                 `#[{0}]` above that attribute",
-                attribute.name
-            );
-            self.add("attribute_below_cached", sig.ident.span(), &message);
-        }
+    /// Warns about a function whose result `#[Object]` has wrapped.
+    fn wrapped_result(&mut self, Function { sig, .. }: &Function, attribute: &Attribute) {
         if attribute.name == RUN_ONCE
             && let Some(written) = rewritten::wrapped_by_graphql(&sig.output)
         {
@@ -210,6 +170,21 @@ impl Warnings {
             const fn #name() {}
             #name();
         }));
+    }
+}
+
+/// Reports an attribute that `#[cached]` has put on two functions, of which one calls the other.
+fn check_not_doubled(Function { sig, .. }: &Function, attribute: &Attribute, errors: &mut Errors) {
+    if attribute.name != OPTIMISTIC_RETRY
+        && !attribute.is_reentrant()
+        && rewritten::is_copy_of_cached(&sig.ident)
+    {
+        let message = format!(
+            "the caching attribute applies `#[{0}]` twice, so the body never runs under it: put \
+             `#[{0}]` above that attribute, or cache another function that calls this one",
+            attribute.name
+        );
+        errors.at(sig.ident.span(), message);
     }
 }
 
@@ -247,10 +222,13 @@ impl Attribute {
         self.name == OPTIMISTIC_RETRY && !self.keys().is_empty()
     }
 
+    fn is_reentrant(&self) -> bool {
+        self.get("reentrant").is_some_and(|flag| text(flag) != "false")
+    }
+
     /// Returns whether this attribute certainly cannot use a key that `outer` uses.
     fn collides_with(&self, outer: &Self) -> bool {
-        let may_share = outer.name != OPTIMISTIC_RETRY
-            && self.get("reentrant").is_some_and(|flag| text(flag) != "false");
+        let may_share = outer.name != OPTIMISTIC_RETRY && self.is_reentrant();
         let is_conditional = self.get("when").is_some() || outer.get("when").is_some();
         !may_share && !is_conditional && text(self.get("using")) == text(outer.get("using"))
     }

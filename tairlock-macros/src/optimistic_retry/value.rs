@@ -8,7 +8,7 @@ use syn::{
 };
 
 use super::value_options::Options;
-use crate::syntax::{arguments::argument_names, validate::Errors};
+use crate::syntax::{arguments::argument_names, validate::Errors, written_type::without_groups};
 
 /// The parameter that is marked `#[value]`.
 pub(crate) struct ValueParam {
@@ -160,15 +160,6 @@ fn impl_trait_span(ty: &Type) -> Option<Span> {
     let mut found = ImplTrait(None);
     found.visit_type(ty);
     found.0
-}
-
-/// Returns the type inside parentheses and invisible groups.
-fn without_groups(ty: &Type) -> &Type {
-    match ty {
-        Type::Group(group) => without_groups(&group.elem),
-        Type::Paren(paren) => without_groups(&paren.elem),
-        ty => ty,
-    }
 }
 
 /// Returns the `T` of an `Option<T>`.

@@ -19,3 +19,4 @@ mod receiver;
 mod runtime_entry;
 mod time_grammar;
 pub(crate) mod validate;
+pub(crate) mod written_type;

@@ -208,18 +208,6 @@ fn is_logged(message: &str, says: &str) -> bool {
 }
 
 #[test]
-fn error_that_a_function_cannot_return_is_logged() {
-    #[distributed_lock(key = "unreportable", using = client, on_busy = skip)]
-    fn job(client: &tairlock_sync::Client) {}
-
-    recorder::listen();
-    let client = tairlock_sync::Client::in_memory();
-    assert!(client.close());
-    job(&client);
-    assert!(is_logged("lock error discarded", "closed"));
-}
-
-#[test]
 fn restart_of_the_lease_worker_is_logged() {
     recorder::listen();
     tairlock_core::telemetry::log_worker_restart();

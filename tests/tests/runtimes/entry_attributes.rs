@@ -75,7 +75,7 @@ impl Stock for Shop {
 async fn unit() {
     assert!(held().await.unwrap());
 }
-#[distributed_lock(key = "e", using = own(), on_busy = skip)]
+#[distributed_lock(key = "e", using = own(), on_busy = skip, or_else = |error| panic!("{error}"))]
 async fn skipped() -> Option<bool> {
     held().await.ok()
 }

@@ -27,8 +27,9 @@ async fn several(client: &tairlock::Client) -> Result<(), Error> {
 }
 
 #[distributed_lock(key = "denied", ttl = "2400ms", on_busy = skip, using = client)]
-async fn skipped(client: &tairlock::Client) {
+async fn skipped(client: &tairlock::Client) -> Result<(), Error> {
     RUNS.fetch_add(1, Ordering::Relaxed);
+    Ok(())
 }
 
 #[distributed_lock(key = "denied", ttl = "2400ms", wait = "300ms", using = client)]
@@ -148,7 +149,7 @@ fn body_never_runs_without_its_lock() {
         begin();
         is_fault(runtime.block_on(body(&connected)), kind);
         is_fault(runtime.block_on(several(&connected)), kind);
-        runtime.block_on(skipped(&connected));
+        runtime.block_on(skipped(&connected)).expect_err("a fault is no busy lock");
         is_fault(body_blocking(&blocking), kind);
     }
     without_replicas(&runtime);
@@ -192,7 +193,7 @@ fn without_a_quorum(runtime: &tokio::runtime::Runtime) {
     assert!(matches!(error, Error::NoQuorum { .. }), "{error}");
     let error = body_blocking(&blocking).expect_err("the body ran");
     assert!(matches!(error, Error::NoQuorum { .. }), "{error}");
-    runtime.block_on(skipped(&client));
+    runtime.block_on(skipped(&client)).expect_err("an outage is no busy lock");
 }
 
 /// The errors that are no fault of a server.
@@ -211,7 +212,7 @@ fn without_a_server(runtime: &tokio::runtime::Runtime) {
     assert!(matches!(runtime.block_on(body(&client)), Err(Error::TimedOut { .. })));
     assert!(matches!(runtime.block_on(several(&client)), Err(Error::TimedOut { .. })));
     assert!(matches!(body_blocking(&blocking), Err(Error::TimedOut { .. })));
-    runtime.block_on(skipped(&client));
+    runtime.block_on(skipped(&client)).expect("a busy lock is no error");
 
     #[distributed_lock(key = "denied", wait = 0, using = client)]
     async fn busy(client: &tairlock::Client) -> Result<(), Error> {
@@ -260,5 +261,5 @@ fn without_a_server(runtime: &tokio::runtime::Runtime) {
     assert!(matches!(runtime.block_on(body(&client)), Err(Error::Closed)));
     assert!(matches!(runtime.block_on(several(&client)), Err(Error::Closed)));
     assert!(matches!(body_blocking(&blocking), Err(Error::Closed)));
-    runtime.block_on(skipped(&client));
+    assert!(matches!(runtime.block_on(skipped(&client)), Err(Error::Closed)));
 }

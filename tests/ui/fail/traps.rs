@@ -5,18 +5,7 @@ use tairlock::{Client, Error, distributed_lock, optimistic_retry, run_once};
 
 type Done = Result<(), Error>;
 
-#[optimistic_retry(keys = ["{{user}}:wallet"])]
-async fn shared_wallet(#[value] cents: &mut u64, user: u64) -> Done { Ok(()) }
-
-#[run_once(key = "pay:{{id}}")]
-async fn shared_payment(id: u64) -> Done { Ok(()) }
-
-struct Bank { client: Client, region: u8 }
-
-impl Bank {
-    #[distributed_lock(key = "{{self.region}}:close", using = self.client)]
-    async fn shared_region(&self) -> Done { Ok(()) }
-}
+struct Bank { client: Client }
 
 #[optimistic_retry(key = "value")]
 #[distributed_lock(key = "lock")]
@@ -61,8 +50,19 @@ async fn other_server_and_shared_lease(other: &Client) -> Done { Ok(()) }
 #[distributed_lock(key = "a", mode = write, when = writes)]
 async fn one_or_the_other(writes: bool) -> Done { Ok(()) }
 
-#[allow(deprecated)]
 #[distributed_lock(key = "{{user}}:all")]
-async fn on_purpose(user: u64) -> Done { Ok(()) }
+async fn constant_tag(user_id: u64) -> Done { Ok(()) }
+
+const TAG: &str = "{self.region}";
+
+impl Bank {
+    #[distributed_lock(key = tairlock::KeyBuilder::new().literal(TAG))]
+    async fn constant_tag(&self) -> Done { Ok(()) }
+}
+
+#[allow(deprecated)]
+#[optimistic_retry(key = "value")]
+#[distributed_lock(key = "lock")]
+fn on_purpose(#[value] n: &mut u64) -> Done { Ok(()) }
 
 fn main() {}

@@ -25,9 +25,8 @@ async fn shared(id: u64) -> Result<u64, Error> {
 }
 
 #[cached]
-#[distributed_lock(key = "unlocked:{id}", when = id == 0)]
-async fn unlocked(id: u64) -> Result<u64, Error> {
-    Ok(id)
+async fn cached_outside(id: u64) -> u64 {
+    load_no_cache(id).await.unwrap_or_default()
 }
 
 #[distributed_lock(key = "load:{id}")]
@@ -92,7 +91,7 @@ impl Api {
 async fn main() -> Result<(), Error> {
     tairlock::set_default(Client::in_memory())?;
     assert_eq!([rate(7).await?, report(7).await?, shared(7).await?], [7; 3]);
-    assert_eq!([unlocked(7).await?, load_no_cache(7).await?, Api.ship(7).await?], [7; 3]);
+    assert_eq!([cached_outside(7).await, load_no_cache(7).await?, Api.ship(7).await?], [7; 3]);
 
     let schema = Schema::new(Api, EmptyMutation, EmptySubscription);
     assert!(schema.execute("{ charge }").await.is_err());

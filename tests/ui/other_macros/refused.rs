@@ -1,6 +1,7 @@
-//! A method whose body another attribute has hidden.
+//! A method whose body another attribute has hidden, and functions that `#[cached]` doubles.
 
-use tairlock::{Error, distributed_lock};
+use cached::macros::cached;
+use tairlock::{Error, distributed_lock, run_once};
 
 #[async_trait::async_trait]
 pub trait Shipping {
@@ -14,4 +15,28 @@ impl Shipping for () {
     async fn ship(&self, id: u64) -> Result<u64, Error> {
         Ok(id)
     }
+}
+
+#[cached]
+#[distributed_lock(key = "rate:{id}")]
+pub async fn rate(id: u64) -> Result<u64, Error> {
+    Ok(id)
+}
+
+#[cached]
+#[distributed_lock(key = "fee:{id}", or_else = |_| 0)]
+pub fn fee(id: u64) -> u64 {
+    id
+}
+
+#[cached]
+#[run_once(key = "report:{id}")]
+pub async fn report(id: u64) -> Result<u64, Error> {
+    Ok(id)
+}
+
+#[cached]
+#[distributed_lock(key = "sometimes:{id}", when = id == 0)]
+pub async fn sometimes(id: u64) -> Result<u64, Error> {
+    Ok(id)
 }

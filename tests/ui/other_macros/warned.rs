@@ -1,26 +1,7 @@
 //! Functions that another crate's macro breaks.
 
 use async_graphql::Object;
-use cached::macros::cached;
-use tairlock::{Error, distributed_lock, run_once};
-
-#[cached]
-#[distributed_lock(key = "rate:{id}")]
-pub async fn rate(id: u64) -> Result<u64, Error> {
-    Ok(id)
-}
-
-#[cached]
-#[distributed_lock(key = "fee:{id}", or_else = |_| 0)]
-pub fn fee(id: u64) -> u64 {
-    id
-}
-
-#[cached]
-#[run_once(key = "report:{id}")]
-pub async fn report(id: u64) -> Result<u64, Error> {
-    Ok(id)
-}
+use tairlock::run_once;
 
 type AppResult<T> = Result<T, String>;
 type Charged = AppResult<u64>;

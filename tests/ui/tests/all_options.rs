@@ -56,7 +56,7 @@ impl Service {
     }
 }
 
-#[distributed_lock(keys = ["a", "b"], when = yes, on_busy = skip, on_lost = cancel, lease = leases)]
+#[distributed_lock(keys = ["a", "b"], when = yes, on_busy = skip, on_lost = cancel, lease = leases, or_else = |error| panic!("{error}"))]
 async fn several(yes: bool) -> Option<bool> {
     Some(leases.is_some_and(|leases| leases.is_held()))
 }

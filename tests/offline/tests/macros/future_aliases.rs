@@ -116,8 +116,9 @@ fn argument_with_the_name_of_an_option_keeps_the_function_blocking() {
 #[test]
 fn function_that_stores_its_last_block_stays_blocking() {
     type Nothing = ();
-    #[distributed_lock(key = "stored", using = blocking_client(), on_busy = skip)]
-    fn store(slot: &mut Reply<()>) -> Nothing {
+    #[distributed_lock(key = "stored", using = blocking_client(), or_else = |_| panic!())]
+    #[optimistic_retry(key = "stored:n", default = 0, using = blocking_client(), or_else = |_| panic!())]
+    fn store(#[value] _count: &mut u8, slot: &mut Reply<()>) -> Nothing {
         assert!(is_locked_blocking("stored"));
         *slot = Box::pin(async {})
     }

@@ -27,7 +27,7 @@ async fn min_hold_retains_key_after_body() {
     }
     body().await.unwrap();
     assert!(is_locked("hold:min").await);
-    #[distributed_lock(key = "hold:min", min_hold = 30, on_busy = skip, using = blocking_client())]
+    #[distributed_lock(key = "hold:min", min_hold = 30, on_busy = skip, using = blocking_client(), or_else = |error| panic!("{error}"))]
     fn job() -> Option<()> {
         Some(())
     }

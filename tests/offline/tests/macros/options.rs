@@ -1,6 +1,7 @@
 //! The options `on_busy`, `on_lost`, `when` and `name`.
 
 use std::{
+    cell::Cell,
     sync::atomic::{AtomicU32, Ordering},
     time::Instant,
 };
@@ -12,11 +13,11 @@ use crate::{LockResult, blocking_client, client, is_locked, is_locked_blocking};
 #[tokio::test]
 async fn on_busy_skip_returns_at_once() {
     static RUNS: AtomicU32 = AtomicU32::new(0);
-    #[distributed_lock(key = "c:skip", on_busy = skip, using = client())]
+    #[distributed_lock(key = "c:skip", on_busy = skip, using = client(), or_else = |error| panic!("{error}"))]
     async fn unit() {
         RUNS.fetch_add(1, Ordering::Relaxed);
     }
-    #[distributed_lock(key = "c:skip", on_busy = skip, using = client())]
+    #[distributed_lock(key = "c:skip", on_busy = skip, using = client(), or_else = |error| panic!("{error}"))]
     async fn option() -> Option<u8> {
         RUNS.fetch_add(1, Ordering::Relaxed);
         Some(1)
@@ -49,11 +50,11 @@ async fn on_busy_skip_returns_at_once() {
 
 #[tokio::test]
 async fn on_busy_skip_honours_wait() {
-    #[distributed_lock(key = "c:waits", on_busy = skip, wait = 10, using = client())]
+    #[distributed_lock(key = "c:waits", on_busy = skip, wait = 10, using = client(), or_else = |error| panic!("{error}"))]
     async fn waits() -> Option<u8> {
         Some(1)
     }
-    #[distributed_lock(key = "c:waits", on_busy = skip, wait = "20ms", using = client())]
+    #[distributed_lock(key = "c:waits", on_busy = skip, wait = "20ms", using = client(), or_else = |error| panic!("{error}"))]
     async fn gives_up() -> Option<u8> {
         Some(1)
     }
@@ -75,16 +76,18 @@ async fn on_busy_skip_keeps_other_errors() {
     async fn or_else(closed: &Client) -> Option<String> {
         unreachable!()
     }
-    #[distributed_lock(key = "c:closed", on_busy = skip, using = closed)]
-    async fn option(closed: &Client) -> Option<u8> {
-        Some(1)
+    #[distributed_lock(key = "c:closed", on_busy = skip, using = closed, or_else = |error| seen.set(Some(error)))]
+    async fn unit(closed: &Client, seen: &Cell<Option<Error>>) {
+        unreachable!()
     }
     assert!(matches!(result(&closed).await, Err(Error::Closed)));
     assert_eq!(
         or_else(&closed).await.unwrap(),
         "the client is closed or shutting down; retry on another instance, or close it after its last use; after a fork, build a new one"
     );
-    assert_eq!(option(&closed).await, None, "the body did not run");
+    let seen = Cell::new(None);
+    unit(&closed, &seen).await;
+    assert!(matches!(seen.take(), Some(Error::Closed)));
 
     #[distributed_lock(key = "c:skip:or", on_busy = skip, using = client(), or_else = |error| panic!("{error}"))]
     async fn busy() {}
@@ -94,7 +97,7 @@ async fn on_busy_skip_keeps_other_errors() {
 
 #[test]
 fn on_busy_skip_in_blocking_code() {
-    #[distributed_lock(key = "c:skip", on_busy = skip, using = blocking_client())]
+    #[distributed_lock(key = "c:skip", on_busy = skip, using = blocking_client(), or_else = |error| panic!("{error}"))]
     fn job(ran: &mut bool) {
         *ran = true;
     }

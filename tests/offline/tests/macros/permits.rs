@@ -39,7 +39,7 @@ async fn readers_run_together_and_a_writer_alone() {
 
 #[tokio::test]
 async fn calls_above_the_permits_are_skipped() {
-    #[distributed_lock(key = "p:skip", permits = most, when = is_limited, on_busy = skip, using = client())]
+    #[distributed_lock(key = "p:skip", permits = most, when = is_limited, on_busy = skip, using = client(), or_else = |error| panic!("{error}"))]
     async fn call(most: u32, is_limited: bool, met: &Barrier) -> Option<u8> {
         met.wait().await;
         met.wait().await;

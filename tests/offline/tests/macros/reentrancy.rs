@@ -142,8 +142,9 @@ async fn joined_futures_wait_for_each_other() {
 
 #[tokio::test]
 async fn spawned_task_is_not_reentrant() {
+    struct Spawned(tokio::task::JoinHandle<LockResult<u8>>);
     #[distributed_lock(key = "r:spawn", using = client())]
-    async fn outer() -> LockResult<tokio::task::JoinHandle<LockResult<u8>>> {
+    async fn outer() -> LockResult<Spawned> {
         let waits = Arc::new(Notify::new());
         let started = Arc::clone(&waits);
         let task = tokio::spawn(async move {
@@ -153,9 +154,9 @@ async fn spawned_task_is_not_reentrant() {
         waits.notified().await;
         tokio::task::yield_now().await;
         assert!(!task.is_finished(), "it waits for the lock");
-        Ok(task)
+        Ok(Spawned(task))
     }
-    assert_eq!(outer().await.unwrap().await.unwrap().unwrap(), 1);
+    assert_eq!(outer().await.unwrap().0.await.unwrap().unwrap(), 1);
 }
 
 #[tokio::test]

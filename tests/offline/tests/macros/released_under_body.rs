@@ -48,14 +48,15 @@ async fn close_cancels_the_body_of_a_leader() {
 
 #[tokio::test]
 async fn reentrant_body_ends_with_its_enclosing_call() {
+    struct Spawned(JoinHandle<LockResult>);
     #[distributed_lock(key = "k", using = client)]
-    async fn enclosing(client: Client) -> LockResult<JoinHandle<LockResult>> {
+    async fn enclosing(client: Client) -> LockResult<Spawned> {
         let mut inner = Box::pin(endless(client, oneshot::channel().0));
         assert!(poll_immediate(&mut inner).await.is_none());
         let task = tokio::spawn(inner);
         tokio::task::yield_now().await;
-        Ok(task)
+        Ok(Spawned(task))
     }
-    let task = enclosing(Client::in_memory()).await.unwrap();
+    let Spawned(task) = enclosing(Client::in_memory()).await.unwrap();
     assert!(matches!(error_of(task).await, Error::Lost { .. }));
 }

@@ -1,6 +1,6 @@
 //! Signatures of every kind on an `async fn`.
 
-use std::{any::Any, fmt::Display, future::Future, pin::Pin, rc::Rc, sync::Arc};
+use std::{any::Any, fmt::Display, pin::Pin, rc::Rc, sync::Arc};
 
 use tairlock::{Client, distributed_lock};
 
@@ -111,10 +111,10 @@ async fn results_are_coerced() {
         tokio::task::yield_now().await;
         Ok(Box::new(x))
     }
-    type Later = Pin<Box<dyn Future<Output = u8> + Send>>;
+    type Later = Pin<Box<dyn Fn() -> u8 + Send>>;
     #[distributed_lock(key = "s:m08", using = client())]
     async fn alias() -> LockResult<Later> {
-        Ok(Box::pin(async { 7 }))
+        Ok(Box::pin(|| 7))
     }
     #[distributed_lock(key = "s:m08", using = client())]
     async fn reference<'a>(x: &'a u8) -> LockResult<&'a (dyn Display + Sync)> {
@@ -122,7 +122,7 @@ async fn results_are_coerced() {
     }
     assert!(tail(0).await.unwrap().is::<&str>());
     assert!(tail(1).await.unwrap().is::<u8>());
-    assert_eq!(alias().await.unwrap().await, 7);
+    assert_eq!(alias().await.unwrap()(), 7);
     assert_eq!(reference(&7).await.unwrap().to_string(), "7");
 }
 

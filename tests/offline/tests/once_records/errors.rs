@@ -160,7 +160,7 @@ async fn skipped_body_is_not_stored_but_its_callers_success_is() {
     async fn settle(client: &Client, day: u32, runs: &Runs) -> Outcome<Option<u32>> {
         Ok(Some(runs.add()))
     }
-    #[distributed_lock(key = "busy", on_busy = skip, using = client)]
+    #[distributed_lock(key = "busy", on_busy = skip, using = client, or_else = |error| panic!("{error}"))]
     async fn refresh(client: &Client) {}
     #[distributed_lock(key = "outer:{id}", using = client)]
     #[run_once(key = "k", using = client)]

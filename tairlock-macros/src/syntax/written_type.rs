@@ -1,0 +1,38 @@
+//! The parts of a type, as far as the names of the standard library's containers show them.
+
+use syn::{GenericArgument, PathArguments, Type};
+
+/// Returns the types of the values in a function's result, without its error.
+pub(crate) fn result_parts(ty: &Type) -> Vec<&Type> {
+    match without_groups(ty) {
+        Type::Array(array) => result_parts(&array.elem),
+        Type::Tuple(tuple) => tuple.elems.iter().flat_map(result_parts).collect(),
+        ty => match type_arguments(ty, &["Option", "Result", "Vec"]).first() {
+            Some(inner) => result_parts(inner),
+            None => vec![ty],
+        },
+    }
+}
+
+/// Returns the type arguments of `ty`, if it has one of these `names`.
+fn type_arguments<'a>(ty: &'a Type, names: &[&str]) -> Vec<&'a Type> {
+    let Type::Path(path) = without_groups(ty) else { return Vec::new() };
+    let last = path.path.segments.last().filter(|last| names.iter().any(|it| last.ident == it));
+    let Some(PathArguments::AngleBracketed(arguments)) = last.map(|it| &it.arguments) else {
+        return Vec::new();
+    };
+    let types = arguments.args.iter().filter_map(|argument| match argument {
+        GenericArgument::Type(ty) => Some(ty),
+        _ => None,
+    });
+    types.collect()
+}
+
+/// Returns the type inside parentheses and invisible groups.
+pub(crate) fn without_groups(ty: &Type) -> &Type {
+    match ty {
+        Type::Group(group) => without_groups(&group.elem),
+        Type::Paren(paren) => without_groups(&paren.elem),
+        ty => ty,
+    }
+}
