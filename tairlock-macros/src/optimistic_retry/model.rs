@@ -23,6 +23,7 @@ use crate::syntax::{
     key_check::check_key,
     key_template::Key,
     option_table::OptionValue,
+    stored_type::check_json,
     validate::{self, AttributeNames, Errors, InvalidItem},
 };
 
@@ -98,6 +99,12 @@ impl Model {
         for key in options.all_keys() {
             check_key(key, &argument_names(&function.sig), &mut errors);
             values.iter().for_each(|value| reject_value_in_key(key, value, &mut errors));
+        }
+        for value in &values {
+            let codec = value.options.codec.as_ref().or(options.codec.as_ref());
+            if are_options_complete && codec.is_none_or(|codec| codec.value.is_json()) {
+                check_json(&value.ty, &mut errors);
+            }
         }
         validate::check_signature(&NAMES, &function, &mut errors);
         let body = validate::find_body(&NAMES, &function, &mut errors);

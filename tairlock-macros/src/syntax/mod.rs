@@ -17,6 +17,7 @@ pub(crate) mod option_table;
 pub(crate) mod option_values;
 mod receiver;
 mod runtime_entry;
+pub(crate) mod stored_type;
 mod time_grammar;
 pub(crate) mod validate;
 pub(crate) mod written_type;

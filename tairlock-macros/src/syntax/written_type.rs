@@ -1,6 +1,6 @@
 //! The parts of a type, as far as the names of the standard library's containers show them.
 
-use syn::{GenericArgument, PathArguments, Type};
+use syn::{GenericArgument, PathArguments, PathSegment, Type};
 
 /// Returns the types of the values in a function's result, without its error.
 pub(crate) fn result_parts(ty: &Type) -> Vec<&Type> {
@@ -15,12 +15,20 @@ pub(crate) fn result_parts(ty: &Type) -> Vec<&Type> {
 }
 
 /// Returns the type arguments of `ty`, if it has one of these `names`.
-fn type_arguments<'a>(ty: &'a Type, names: &[&str]) -> Vec<&'a Type> {
+pub(crate) fn type_arguments<'a>(ty: &'a Type, names: &[&str]) -> Vec<&'a Type> {
     let Type::Path(path) = without_groups(ty) else { return Vec::new() };
     let last = path.path.segments.last().filter(|last| names.iter().any(|it| last.ident == it));
-    let Some(PathArguments::AngleBracketed(arguments)) = last.map(|it| &it.arguments) else {
-        return Vec::new();
-    };
+    last.map(arguments_of).unwrap_or_default()
+}
+
+/// Returns the `T` of a `Result<T, E>`, or of an alias such as `AppResult<T>`.
+pub(crate) fn success_type(result: &Type) -> Option<&Type> {
+    let Type::Path(path) = without_groups(result) else { return None };
+    arguments_of(path.path.segments.last()?).first().copied()
+}
+
+fn arguments_of(name: &PathSegment) -> Vec<&Type> {
+    let PathArguments::AngleBracketed(arguments) = &name.arguments else { return Vec::new() };
     let types = arguments.args.iter().filter_map(|argument| match argument {
         GenericArgument::Type(ty) => Some(ty),
         _ => None,
