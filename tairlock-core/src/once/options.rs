@@ -5,6 +5,7 @@ use std::time::Duration;
 use sha2::{Digest, Sha256};
 
 use super::{record::DEFAULT_KEEP, rerun::Rerun};
+use crate::Expiry;
 
 /// The options of `once` that are not those of its lock.
 #[derive(Clone, Debug, Default)]
@@ -34,4 +35,26 @@ impl OnceOptions {
     pub(crate) fn keep(&self) -> Duration {
         self.keep.unwrap_or(DEFAULT_KEEP)
     }
+
+    /// Returns the expiry of the record *done*.
+    pub(crate) fn done_expiry(&self) -> Expiry {
+        lasting(self.keep())
+    }
+
+    /// Returns the expiry of the record *begun*.
+    ///
+    /// Its expiry would let the next caller repeat the work, so it has one only if that is allowed.
+    /// Even then it outlasts a short `keep`, or it could expire during the body.
+    pub(crate) fn begun_expiry(&self) -> Expiry {
+        match self.rerun() {
+            Rerun::Never => Expiry::Persist,
+            rerun => lasting(rerun.begun_lifetime(self.keep().max(DEFAULT_KEEP))),
+        }
+    }
+}
+
+/// Returns the expiry of a record that lasts for `time`. The longest time stands for `forever`, and
+/// sets none, because a policy such as `volatile-lru` evicts only keys that have an expiry.
+fn lasting(time: Duration) -> Expiry {
+    if time == Expiry::LONGEST { Expiry::Persist } else { Expiry::After(time) }
 }

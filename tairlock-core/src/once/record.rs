@@ -57,15 +57,6 @@ impl OnceRecord {
         self.result.as_deref()
     }
 
-    /// Returns the lifetime of the record *begun*, if results are stored for `keep`.
-    ///
-    /// A short `keep` does not shorten it. The record would expire during the body, or before the lock of a holder that crashed,
-    /// and the next caller would repeat the work without a report.
-    #[must_use]
-    pub(crate) fn begun_lifetime(keep: Duration) -> Duration {
-        keep.max(DEFAULT_KEEP)
-    }
-
     fn encode(&self) -> Result<Vec<u8>, BoxError> {
         let state = if self.result.is_some() { "done" } else { "begun" };
         let line = format!("{state} {:016x}{}\n", self.id, self.run.to_words());

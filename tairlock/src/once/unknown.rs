@@ -40,14 +40,15 @@ impl<T> UnknownRun<T> {
     }
 
     /// Returns the time that was left until the record expires, after which the work runs again
-    /// without a report. It is `None` if the server has told none.
+    /// without a report. It is `None` if the server has told none: only a run that allows reruns
+    /// gives its record an expiry.
     #[must_use]
     pub const fn remaining(&self) -> Option<Duration> {
         self.listed.remaining
     }
 
-    /// Stores `result` for this run, for the [`remaining`](Self::remaining) time. Returns `false`,
-    /// and changes nothing, if somebody else has settled or repeated the run.
+    /// Stores `result` for this run, for the [`remaining`](Self::remaining) time, or else forever.
+    /// Returns `false`, and changes nothing, if somebody else has settled or repeated the run.
     ///
     /// # Errors
     /// As [`Once::resolve_run`].

@@ -68,7 +68,8 @@ pub(super) fn reports_an_unknown_outcome(context: Context<'_>) {
     let assert_unknown = || {
         let found = run(&*second, &options, "second");
         assert!(matches!(found, Err(Error::OutcomeUnknown { .. })), "{found:?}");
-        assert!(lifetime_of_record(context) > HOUR * 23);
+        // The refusal removes the expiry that a failed rerun has set.
+        wait_until("a record without an expiry", || lifetime_of_record(context) == Duration::MAX);
     };
     let failed = first.once(&options, &mut |attempt| {
         assert!(!attempt.is_rerun());
@@ -86,6 +87,7 @@ pub(super) fn reports_an_unknown_outcome(context: Context<'_>) {
     assert_unknown();
     assert_eq!(run(&*first, &reruns, "again").expect("it runs"), "again");
     assert_eq!(run(&*second, &options, "second").expect("stored"), "again");
+    assert!(lifetime_of_record(context) <= HOUR);
 }
 
 /// The first run loses its lock in the body, and goes on after a second one has ended.
@@ -127,7 +129,9 @@ pub(super) fn lists_unknown_outcomes(context: Context<'_>) {
         options_of(context, stored);
     }
     for key in ["a", "a*", "ab", "b]"] {
-        let failed = client.once(&OnceOptions::new(key), &mut |attempt| {
+        // Only a run that allows reruns has an expiry to list.
+        let reruns = OnceOptions { rerun_unknown: true, ..OnceOptions::new(key) };
+        let failed = client.once(&reruns, &mut |attempt| {
             attempt.mark_unknown();
             Err(DECLINED)
         });

@@ -1,10 +1,8 @@
 //! [`BegunRun`]: a run under `once`, and the record that follows from its body's result.
 
-use std::time::Duration;
-
 use super::{locked::LockedRecord, writer::DriverGuard};
 use crate::{
-    Error,
+    Error, Expiry,
     driver::io::BoxFuture,
     lease::effects::Phase,
     once::{OnceAttempt, OnceRecord},
@@ -21,17 +19,17 @@ pub struct BegunRun<G: DriverGuard> {
     locked: LockedRecord<OnceRecord, G>,
     /// On the heap, because the future of every caller holds room for a run.
     begun: Box<OnceRecord>,
-    keep: Duration,
+    expiry: Expiry,
 }
 
 impl<G: DriverGuard> BegunRun<G> {
-    /// Takes a run whose record is `begun`. Its result will be stored for `keep`.
+    /// Takes a run whose record is `begun`. Its result will be stored until `expiry`.
     pub(super) fn new(
         locked: LockedRecord<OnceRecord, G>,
         begun: OnceRecord,
-        keep: Duration,
+        expiry: Expiry,
     ) -> Self {
-        Self { locked, begun: Box::new(begun), keep }
+        Self { locked, begun: Box::new(begun), expiry }
     }
 
     /// Returns the guard of the lock.
@@ -87,7 +85,7 @@ impl<G: DriverGuard> BegunRun<G> {
         let effects = lease.with_effects(|effects| *effects);
         match success.filter(|_| !effects.has_fallback_result) {
             Some(Ok(result)) => {
-                self.locked.set_done((*self.begun).clone().done(result), self.keep.into());
+                self.locked.set_done((*self.begun).clone().done(result), self.expiry);
                 return true;
             }
             Some(Err(error)) => self.locked.writer_mut().give_up(&error),

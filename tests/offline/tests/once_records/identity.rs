@@ -92,13 +92,13 @@ async fn status_follows_a_run_and_resolve_replaces_only_an_unknown_outcome() {
 
     assert!(operator.resolve(&3).await.unwrap());
     assert!(!operator.resolve(&4).await.unwrap());
-    store.advance(secs(7 * DAY - 1)).await;
+    // The operator has stated no `keep`, and the unknown outcome had no expiry.
+    store.advance(secs(400 * DAY)).await;
     let OnceStatus::Done { run, result, .. } = operator.status().await.unwrap() else {
         panic!("not done")
     };
     assert_eq!((result, run.fingerprint(), run.resolved_by()), (3, Some(sha256), Some("operator")));
-    store.advance(secs(2)).await;
-    assert_eq!(next_caller(&store).await.unwrap(), 99);
+    assert_eq!(next_caller(&store).await.unwrap(), 3);
 }
 
 #[tokio::test]
@@ -145,18 +145,6 @@ async fn run_recognises_its_record_without_the_description() {
         Outcome::Ok(7)
     };
     assert_eq!(once.run(|_| record.update(strip)).await.unwrap(), 7);
-    assert_eq!(next_caller(&store).await.unwrap(), 7);
-}
-
-#[tokio::test]
-async fn result_is_kept_forever_on_request() {
-    #[run_once(key = "k", keep = "forever", using = client)]
-    async fn migrate(client: &Client) -> Outcome {
-        Ok(7)
-    }
-    let store = TestStore::new();
-    migrate(&store.client()).await.unwrap();
-    store.advance(secs(99 * 365 * DAY)).await;
     assert_eq!(next_caller(&store).await.unwrap(), 7);
 }
 

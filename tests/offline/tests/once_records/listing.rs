@@ -33,7 +33,7 @@ async fn put(client: &Client, key: &str, record: &str) {
 async fn only_unknown_runs_of_the_prefix_are_listed_with_their_origin() {
     let store = TestStore::new();
     let client = &store.machine_with("web-1", |client| client.prefix("[a]:"));
-    interrupt(&client.once("pay:1").name("pay").keep(secs(100_000))).await;
+    interrupt(&client.once("pay:1").name("pay").keep(secs(100_000)).rerun_unknown(true)).await;
     interrupt(&client.once("refund:1")).await;
     interrupt(&store.client().once("a:pay:2")).await;
     put(client, "pay:3", "done 01\n7").await;

@@ -9,6 +9,7 @@ mod errors;
 mod forgotten;
 mod identity;
 mod late_begun;
+mod lifetimes;
 mod listing;
 mod overtaken;
 mod preceded;

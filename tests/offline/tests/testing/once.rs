@@ -69,16 +69,14 @@ async fn result_that_cannot_be_recorded_is_returned_and_not_repeated() {
 }
 
 #[tokio::test]
-async fn cancelled_run_is_unknown_for_a_day_although_keep_is_short() {
+async fn cancelled_run_stays_unknown_although_keep_is_short() {
     let store = TestStore::new();
     let once = store.client().once::<u32>("k").keep(secs(1));
     let running = tokio::spawn(async move { once.run(|_| pending::<Result<_, Error>>()).await });
     store.advance(secs(60)).await;
     running.abort();
-    store.advance(secs(23 * 3_600)).await;
+    store.advance(secs(25 * 3_600)).await;
     assert_unknown(run(store.machine("b"), 2).await);
-    store.advance(secs(3_600)).await;
-    assert_eq!(run(store.machine("b"), 3).await.unwrap(), 3);
 }
 
 #[tokio::test]
