@@ -6,11 +6,15 @@
 pub(crate) struct Effects {
     /// Whether the lease is that of a run under `once`, or of an idempotent request.
     pub(crate) is_run: bool,
-    /// Whether no failover can lose the end of that run any more.
+    /// Whether it is a run under `once`. The status of a response says itself what a commit means.
+    pub(crate) is_once: bool,
+    /// Whether no failover can lose the end of the run any more.
     pub(crate) has_confirmed_end: bool,
     pub(crate) phase: Phase,
     /// Whether a write of a value has committed.
     pub(crate) has_committed: bool,
+    /// Whether one has committed since the body last called `clear_unknown`.
+    pub(crate) has_uncleared_commit: bool,
     /// The number of writes that may take effect, and whose answer the body has not got.
     pub(crate) open_writes: usize,
     /// The number of calls of the library that have returned an error, and were not retried by it.
@@ -53,6 +57,10 @@ impl Effects {
             Some("a write of a value has committed, and a call of tairlock has failed")
         } else if self.is_marked_by_body {
             Some("the body has called `mark_unknown`")
+        } else if self.is_once && self.has_uncleared_commit {
+            Some(
+                "a write of a value has committed; if the body may repeat it, call `clear_unknown`",
+            )
         } else {
             None
         }

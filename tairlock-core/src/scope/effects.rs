@@ -112,6 +112,7 @@ impl OpenWrite {
             run.with_effects(|effects| {
                 effects.open_writes -= 1;
                 effects.has_committed |= is_committed;
+                effects.has_uncleared_commit |= is_committed;
             });
         }
     }

@@ -7,7 +7,6 @@ use crate::{
     lease::effects::Phase,
     once::{OnceAttempt, OnceRecord},
     scope::effects::with_unknown_outcome,
-    telemetry::once::log_error_after_commit,
 };
 
 /// The encoding of a body's result; `None` if the body has failed.
@@ -29,6 +28,7 @@ impl<G: DriverGuard> BegunRun<G> {
         begun: OnceRecord,
         expiry: Expiry,
     ) -> Self {
+        locked.guard().core().lease().with_effects(|effects| effects.is_once = true);
         Self { locked, begun: Box::new(begun), expiry }
     }
 
@@ -90,12 +90,7 @@ impl<G: DriverGuard> BegunRun<G> {
             }
             Some(Err(error)) => self.locked.writer_mut().give_up(&error),
             None if self.locked.is_in_doubt() => {}
-            None => {
-                if effects.has_committed {
-                    log_error_after_commit(self.begun.run().name(), lease.key());
-                }
-                self.locked.set_undone();
-            }
+            None => self.locked.set_undone(),
         }
         false
     }

@@ -85,20 +85,76 @@ async fn failed_call_is_unknown_only_after_a_commit() {
 }
 
 #[tokio::test]
-async fn own_error_after_a_commit_is_repeated_with_a_warning() {
-    let (store, log) = (TestStore::new(), Log::start());
-    let (client, _busy) = (store.client(), store.hold("busy"));
-    let once = client.once::<u32>("k");
-    let failed = once.run(|_| async {
-        debit(&client).await?;
-        // None of these is a failure of the library.
-        assert!(client.lock("busy").try_acquire().await?.is_none());
-        assert!(client.lock_all(["busy"]).try_acquire().await?.is_none());
-        client.versioned::<i64>("balance").max_attempts(1).update(|_| Err(DECLINED)).await
-    });
-    assert!(matches!(failed.await, Err(Error::NoDefaultClient)));
-    log.assert(&["failed after it had written a value"]);
-    assert_eq!(next_caller(&store).await.unwrap(), 99);
+async fn own_error_after_a_commit_is_unknown() {
+    #[run_once(key = "k", using = client)]
+    async fn redeem(client: &Client) -> Outcome {
+        debit(client).await?;
+        Err(DECLINED)
+    }
+    let (client, log) = (TestStore::new().client(), Log::start());
+    assert!(matches!(redeem(&client).await, Err(Error::NoDefaultClient)));
+    log.assert(&["a write of a value has committed; if the body may repeat it, call `clear_unk"]);
+    assert_unknown(redeem(&client).await);
+    assert_eq!(client.versioned::<i64>("balance").read().await.unwrap().unwrap().value, -30);
+}
+
+#[test]
+fn every_kind_of_blocking_write_marks_the_run() {
+    use tairlock_sync::{Client, Values, testing::TestStore};
+
+    fn add(number: &mut u32) -> Outcome<()> {
+        *number += 1;
+        Ok(())
+    }
+    type Write = fn(&Client) -> Outcome<()>;
+    let writes: [(Write, bool); 9] = [
+        (|it| it.versioned("a").update(add), true),
+        (|it| it.versioned("a").overwrite(&2).map(drop), true),
+        (|it| it.versioned("b").create(&2).map(drop), true),
+        (|it| Values::new(it.versioned("a")).update(add), true),
+        (|it| it.fenced("c").set(&2, 1).map(drop), true),
+        // The commit of an inner run counts too, because a retry may give that run another key.
+        (|it| it.once("inner").run(|_| it.versioned("a").update(add)), true),
+        (|it| it.versioned::<u32>("a").read().map(drop), false),
+        (|it| it.versioned::<u32>("a").update(|_| Ok(())), false),
+        (|it| it.once("inner").run(|_| Ok(())), false),
+    ];
+    for (row, (write, commits)) in writes.into_iter().enumerate() {
+        let client = TestStore::new().client();
+        client.versioned("a").create(&1).unwrap();
+        let once = client.once::<u32>("k");
+        let failed = once.run(|attempt| {
+            write(&client).unwrap();
+            assert_eq!(attempt.is_unknown(), commits, "row {row}");
+            Err(DECLINED)
+        });
+        failed.unwrap_err();
+        let next = once.run(|_| Ok(7));
+        if commits { assert_unknown(next) } else { assert_eq!(next.unwrap(), 7) }
+    }
+}
+
+#[tokio::test]
+async fn body_clears_only_the_commits_that_it_has_made_so_far() {
+    for commits_again in [false, true] {
+        let store = TestStore::new();
+        let (client, _busy) = (&store.client(), store.hold("busy"));
+        let once = client.once::<u32>("k");
+        let failed = once.run(|attempt| async move {
+            debit(client).await?;
+            // None of these is a failure of the library.
+            assert!(client.lock("busy").try_acquire().await?.is_none());
+            assert!(client.lock_all(["busy"]).try_acquire().await?.is_none());
+            attempt.clear_unknown();
+            if commits_again {
+                debit(client).await?;
+            }
+            client.versioned::<i64>("balance").max_attempts(1).update(|_| Err(DECLINED)).await
+        });
+        assert!(matches!(failed.await, Err(Error::NoDefaultClient)));
+        let next = next_caller(&store).await;
+        if commits_again { assert_unknown(next) } else { assert_eq!(next.unwrap(), 99) }
+    }
 }
 
 #[tokio::test]

@@ -68,9 +68,10 @@ async fn only_the_retried_conflict_is_withdrawn() {
                 _ => Ok(0),
             }
         };
-        let declined = once.run(|_| async {
+        let declined = once.run(async |attempt| {
             _ = tokio::join!(take_nested(client, &attempts, beside), sibling);
             client.versioned("stock").overwrite(&1).await?;
+            attempt.clear_unknown();
             Err(DECLINED)
         });
         store.run(with_default(store.client(), declined)).await.unwrap_err();
@@ -97,6 +98,7 @@ fn blocking_conflict_counts_only_if_it_is_not_retried() {
     let client = TestStore::new().client();
     let seen = client.once("k").run(|attempt| {
         take(&client, &Runs::default())?;
+        attempt.clear_unknown();
         let after_retry = attempt.is_unknown();
         client.versioned("stock").create(&0).unwrap_err();
         Outcome::Ok((after_retry, attempt.is_unknown()))

@@ -66,8 +66,10 @@ impl Run {
                 ledger.work(self.work).successes.insert(self.number);
                 return;
             }
-            ledger.work(self.work).may_be_unknown |= is_marked || has_commit && has_failed_call;
-            if !has_failed_call {
+            // Only a handler's own error says that its commits may be repeated.
+            let counts_commits = has_failed_call || self.attempt.is_some();
+            ledger.work(self.work).may_be_unknown |= is_marked || has_commit && counts_commits;
+            if !counts_commits {
                 let commits = self.commits.lock().unwrap();
                 commits.iter().for_each(|&call| ledger.calls[call].is_disowned = true);
             }
