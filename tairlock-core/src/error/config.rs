@@ -28,6 +28,16 @@ pub enum ConfigError {
         /// The name of the argument in the placeholder.
         argument: &'static str,
     },
+    /// The key of a run contains `%_`, which stands for an empty value, or ends in a single `:`.
+    #[error(
+        "the key `{key}` has an empty value (`%_`, or a `:` at its end), so all such runs would \
+         share one result; pass the missing id, or a word such as `none` for an optional part"
+    )]
+    #[non_exhaustive]
+    EmptyValueInKey {
+        /// The key.
+        key: String,
+    },
     /// The TTL is outside [`Ttl::MIN`](crate::Ttl::MIN) `..=` [`Ttl::MAX`](crate::Ttl::MAX).
     #[error("`ttl` is out of range: {given:?}; pass {min:?} to {} days", max.as_secs() / 86_400)]
     TtlOutOfRange {

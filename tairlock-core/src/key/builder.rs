@@ -14,8 +14,12 @@ const RESERVED: &AsciiSet = &CONTROLS.add(b'%').add(b':').add(b'{').add(b'}');
 const EMPTY: &str = "%_";
 
 /// Returns whether a value in `key` was empty.
+///
+/// `format!`, a shell and a raw value leave no mark but a colon at the end. Two colons there may be
+/// the end of an IPv6 address.
 pub(crate) fn has_empty_value(key: &[u8]) -> bool {
-    key.windows(EMPTY.len()).any(|part| part == EMPTY.as_bytes())
+    let lacks_last_value = key.ends_with(b":") && !key.ends_with(b"::");
+    lacks_last_value || key.windows(EMPTY.len()).any(|part| part == EMPTY.as_bytes())
 }
 
 /// A value in a key: everything that is [`Display`].

@@ -18,7 +18,7 @@ fn key() -> Key {
 }
 
 /// Returns one error of each kind.
-fn every_error() -> [Error; 20] {
+fn every_error() -> [Error; 21] {
     let kind = LockKind::Exclusive;
     let error = || BackendError::new(BackendErrorKind::Timeout, "no reply");
     [
@@ -34,6 +34,7 @@ fn every_error() -> [Error; 20] {
         Error::MaybeCommitted { key: key(), error: error() },
         Error::OutcomeUnknown { key: key() },
         Error::FingerprintMismatch { key: key() },
+        Error::OtherWork { key: key(), wanted: "bill", found: "ship".to_owned() },
         Error::StaleFence { key: key(), fence: 1, newest: 2 },
         Error::NotFound { key: key() },
         Error::Decode { key: key(), codec: "text", reason: String::new() },

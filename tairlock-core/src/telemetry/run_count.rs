@@ -49,6 +49,7 @@ impl RunEnd {
             Error::OutcomeUnknown { .. } => Self::Blocked,
             Error::Busy { .. } | Error::TimedOut { .. } | Error::WouldDeadlock { .. } => Self::Busy,
             Error::FingerprintMismatch { .. }
+            | Error::OtherWork { .. }
             | Error::Decode { .. }
             | Error::OtherKind { .. }
             | Error::Config(_)

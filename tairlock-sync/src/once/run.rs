@@ -28,6 +28,8 @@ impl<T> Once<T> {
     /// - [`Error::TimedOut`] or [`Error::Busy`]: another caller was still at work at the end of the [`wait`](Self::wait).
     /// - [`Error::Lost`]: the lease was lost, before the body or while another run began. The body may have run.
     /// - [`Error::FingerprintMismatch`]: the key was used with another [`fingerprint`](Self::fingerprint).
+    /// - [`Error::OtherWork`]: the key was used with another [`name`](Self::name).
+    /// - [`Error::Config`]: a value in the key [is empty](crate::ConfigError::EmptyValueInKey).
     /// - The other errors of [`Lock::acquire`] and of [`Versioned::read`](crate::Versioned::read). The body has not run.
     pub fn run<E>(&self, body: impl FnOnce(OnceAttempt) -> Result<T, E>) -> Result<T, E>
     where

@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use tairlock::{Client, Error, OnceStatus, run_once, testing::TestStore};
+use tairlock::{Client, Codec, Error, KeyBuilder, OnceStatus, run_once, testing::TestStore};
 
 use crate::{Log, Outcome, RECORD, interrupt, next_caller, run, secs};
 
@@ -37,11 +37,100 @@ async fn record_names_the_function_that_ran() {
 }
 
 #[tokio::test]
-async fn mistakes_are_logged_once() {
-    #[run_once(key = "order:{id}", using = client)]
-    async fn refund(client: &Client, id: u32) -> Outcome {
+async fn record_of_another_function_is_refused_in_every_state() {
+    #[run_once(key = "order:{id}", on_busy = skip, rerun_unknown = true, using = client)]
+    async fn refund(client: &Client, id: u32) -> Outcome<()> {
+        unreachable!("the key is that of `charge`")
+    }
+    let client = &TestStore::new().client();
+    let assert_refused = async |id| {
+        let error = refund(client, id).await.unwrap_err();
+        let text = error.to_string();
+        assert!(text.contains("belongs to `charge`, not to `refund`"), "{text}");
+        assert!(
+            text.contains("a key of its own") && text.contains("`name = \"charge\"`"),
+            "{text}"
+        );
+        assert!(!error.is_transient() && error.key().is_some(), "{error:?}");
+    };
+    charge(client, "1", 30, "EUR".into()).await.unwrap();
+    assert_refused(1).await;
+    interrupt(&client.once("order:2").name("charge")).await;
+    assert_refused(2).await;
+    let running = client.once("order:3").name("charge");
+    running.run(async |_| Outcome::Ok(assert_refused(3).await)).await.unwrap();
+}
+
+#[tokio::test]
+async fn renamed_function_keeps_its_records_by_its_old_name() {
+    #[run_once(key = "order:{id}", name = "charge", using = client)]
+    async fn bill(client: &Client, id: u32) -> Outcome {
         Ok(0)
     }
+    let client = TestStore::new().client();
+    charge(&client, "1", 30, "EUR".into()).await.unwrap();
+    assert_eq!(bill(&client, 1).await.unwrap(), 30);
+}
+
+#[track_caller]
+fn assert_empty_value<T: std::fmt::Debug>(found: Outcome<T>) {
+    let Err(Error::Config(error)) = found else { panic!("{found:?}") };
+    let text = error.to_string();
+    assert!(text.contains("has an empty value") && text.contains("such as `none`"), "{text}");
+}
+
+#[tokio::test]
+async fn empty_value_in_a_key_is_refused() {
+    #[run_once(key = "order:{id:raw}", on_busy = skip, using = client)]
+    async fn ship(client: &Client, id: &str) -> Outcome<()> {
+        Ok(())
+    }
+    let client = TestStore::new().client();
+    assert_empty_value(charge(&client, "", 30, "EUR".into()).await);
+    assert_empty_value(ship(&client, "").await);
+    let built = KeyBuilder::new().value("").literal(":order").finish();
+    for key in [&built[..], b"order:"] {
+        assert_empty_value(client.once(key).run(|_| async { Ok(7) }).await);
+        assert_eq!(client.once::<u32>(key).status().await.unwrap(), OnceStatus::Missing);
+    }
+}
+
+#[test]
+fn blocking_calls_refuse_an_empty_value_and_another_name() {
+    let client = tairlock_sync::testing::TestStore::new().client();
+    assert_empty_value(client.once("order:%_").try_run(|_| Ok(7)));
+    let run = |name| client.once("k").name(name).run(|_| Outcome::Ok(7));
+    assert_eq!(run("ship").unwrap(), 7);
+    assert!(run("bill").unwrap_err().to_string().contains("belongs to `ship`"));
+}
+
+#[tokio::test]
+async fn key_that_only_resembles_an_empty_value_is_accepted() {
+    let client = TestStore::new().machine_with("shop", |it| it.prefix("%_:"));
+    for id in ["%_", "_", ":", " "] {
+        assert_eq!(charge(&client, id, 30, "EUR".into()).await.unwrap(), 30);
+    }
+    for key in ["jobs::daily", "network:fe80::"] {
+        assert_eq!(client.once(key).run(|_| async { Outcome::Ok(7) }).await.unwrap(), 7);
+    }
+}
+
+/// Releases up to 0.1.15 accept such a key.
+#[tokio::test]
+async fn record_under_an_empty_value_can_still_be_reconciled() {
+    let client = TestStore::new().client();
+    let record = client.versioned_with("order:%_:tairlock:once", Codec::BYTES);
+    record.create(&b"begun 01\n".to_vec()).await.unwrap();
+    let once = client.once::<u32>("order:%_");
+    let OnceStatus::Unknown { run, .. } = once.status().await.unwrap() else {
+        panic!("not unknown")
+    };
+    assert!(once.resolve_run(&run, &7).await.unwrap());
+    assert!(once.forget().await.unwrap());
+}
+
+#[tokio::test]
+async fn mistakes_are_logged_once() {
     #[run_once(key = "invoice", ttl = "7d", using = client)]
     async fn invoice(client: &Client) -> Outcome {
         Ok(0)
@@ -53,14 +142,11 @@ async fn mistakes_are_logged_once() {
     let (store, log) = (TestStore::new(), Log::start());
     let client = store.machine_with("shop", |it| it.prefix("shop:"));
     for _ in 0..2 {
-        charge(&client, "1", 30, "EUR".into()).await.unwrap();
-        assert_eq!(refund(&client, 1).await.unwrap(), 30);
-        charge(&client, "", 30, "EUR".into()).await.unwrap();
         invoice(&client).await.unwrap();
         correct(&client).await.unwrap();
         assert!(!client.once::<u32>("shop:order:1").forget().await.unwrap());
     }
-    log.assert(&["another name", "is empty", "exceeds its `keep`", "prefix twice"]);
+    log.assert(&["exceeds its `keep`", "prefix twice"]);
 }
 
 #[tokio::test]

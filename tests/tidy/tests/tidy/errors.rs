@@ -40,12 +40,13 @@ fn every_message_of_the_attributes_is_shown_by_a_case() {
 }
 
 /// Errors that asking for a lock does not end in, as it neither holds one yet nor touches a value.
-const NOT_OF_AN_ACQUIRE: [&str; 11] = [
+const NOT_OF_AN_ACQUIRE: [&str; 12] = [
     "Error::Lost",
     "Error::Conflict",
     "Error::Exhausted",
     "Error::MaybeCommitted",
     "Error::OutcomeUnknown",
+    "Error::OtherWork",
     "Error::FingerprintMismatch",
     "Error::StaleFence",
     "Error::NotFound",
