@@ -60,7 +60,12 @@ fn replies(count: usize, input: &mut Unstructured<'_>) -> Result<Vec<Reply>> {
 fn operation(key: Key, input: &mut Unstructured<'_>) -> Result<Op> {
     let permits = *input.choose(&[None, Some(Permits::READ), Some(Permits::of_semaphore(8, 2))])?;
     let (token, ttl) = (Token::from_bytes("t").for_permits(permits), Ttl::DEFAULT);
-    let expiry = *input.choose(&[Expiry::Persist, Expiry::Keep, Expiry::After(Ttl::MAX)])?;
+    let expiry = *input.choose(&[
+        Expiry::Unstated,
+        Expiry::Persist,
+        Expiry::Keep,
+        Expiry::After(Ttl::MAX),
+    ])?;
     let new = NewValue { value: [b'1'].into(), write_id: WriteId(1), expiry };
     let (first, channel) = (InitialVersion::Clock, PubSubChannel::generate());
     let value = |key, action| Op::Value(ValueOp { key, action });

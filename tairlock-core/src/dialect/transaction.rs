@@ -12,7 +12,9 @@ use super::{
 use crate::{
     BackendError, BackendErrorKind, LossReason,
     op::Response,
-    value::{MAX_VALUES, NewValue, Part, StoredValue, Transaction, ValueAction, WriteId},
+    value::{
+        MAX_VALUES, NewValue, Part, StoredValue, Transaction, ValueAction, WriteId, expiry_unstated,
+    },
 };
 
 static ON_HASHES: LuaScript = lua_script!(
@@ -224,6 +226,7 @@ fn response(
         [b"done"] => Ok(Response::Committed),
         [b"kind", b"hash", index] => Err(foreign(hash, part_at(index)?)),
         [b"kind", kind, index] => Err(foreign(&String::from_utf8_lossy(kind), part_at(index)?)),
+        [b"expires", index] => Err(expiry_unstated(&part_at(index)?.key)),
         [b"far", _, index] => {
             let text = format!(
                 "a script cannot compare the version of the TairString {:?}, which is 2^53 or \

@@ -27,7 +27,8 @@ pub enum BackendErrorKind {
     NoQuorum,
     /// The server lacks a command that the operation requires.
     Unsupported,
-    /// The server's configuration, the connection settings or an ended runtime prevent the call.
+    /// The server's configuration, the connection settings or an ended runtime prevent the call. Or
+    /// a write without `expire` has met a value that has an expiry.
     Config,
     /// The server's reply does not fit the operation.
     UnexpectedReply,

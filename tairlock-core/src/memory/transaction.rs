@@ -24,6 +24,7 @@ impl Store {
             return Ok(Response::Values { found, loss });
         }
         // Whatever refuses a write must do so before the first one.
+        parts.iter().try_for_each(|part| self.check_expiry(&part.key, &part.action, now))?;
         if self.condition == Health::OutOfMemory
             && parts.iter().any(|part| part.action.mark().is_some())
         {

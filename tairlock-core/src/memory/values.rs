@@ -8,7 +8,7 @@ use crate::{
     time::Timestamp,
     value::{
         Expiry, FIRST_CLOCK_VERSION, InitialVersion, MAX_VERSION, NewValue, StoredValue,
-        ValueAction, ValueOp, version_exhausted,
+        ValueAction, ValueOp, expiry_unstated, version_exhausted,
     },
 };
 
@@ -63,7 +63,9 @@ impl Store {
                 Ok(Response::Current(held))
             }
             (ValueAction::Swap { expected, new, .. }, Some(_)) => {
-                self.write(key, new, after(*expected)?, now)
+                let version = after(*expected)?;
+                self.check_expiry(key, &op.action, now)?;
+                self.write(key, new, version, now)
             }
             (ValueAction::Remove { .. }, Some(_)) => {
                 self.writable()?;
@@ -106,6 +108,18 @@ impl Store {
         self.keys.insert(key, Entry { value, expires: Timestamp::NEVER });
     }
 
+    /// Checks that `action` is no swap which would have to guess what becomes of an expiry.
+    pub(super) fn check_expiry(
+        &self,
+        key: &Key,
+        action: &ValueAction,
+        now: Timestamp,
+    ) -> Result<(), BackendError> {
+        let ValueAction::Swap { new, .. } = action else { return Ok(()) };
+        let expires = || self.expires(key, now).is_some_and(|at| at != Timestamp::NEVER);
+        if new.expiry == Expiry::Unstated && expires() { Err(expiry_unstated(key)) } else { Ok(()) }
+    }
+
     /// Returns the version of a new value. A version from the clock is also above all earlier versions. A real server
     /// guarantees that, because a change takes longer than a step of its clock.
     fn begin(&self, first: InitialVersion, now: Timestamp) -> u64 {
@@ -127,7 +141,7 @@ impl Store {
     ) -> Result<Response, BackendError> {
         self.writable()?;
         let expires = match new.expiry {
-            Expiry::Persist => Timestamp::NEVER,
+            Expiry::Unstated | Expiry::Persist => Timestamp::NEVER,
             Expiry::After(lifetime) => now + lifetime,
             Expiry::Keep => self.expires(key, now).unwrap_or(Timestamp::NEVER),
         };

@@ -52,7 +52,7 @@ impl ValueRequest {
     pub const fn new(key: Key) -> Self {
         Self {
             key,
-            expiry: Expiry::Persist,
+            expiry: Expiry::Unstated,
             initial_version: None,
             default: None,
             attempts: DEFAULT_ATTEMPTS,
@@ -172,8 +172,9 @@ macro_rules! __versioned_options {
     () => {
         /// Sets when a written value expires. It applies to every write.
         ///
-        /// Defaults to [`Expiry::Persist`](crate::Expiry::Persist), which also removes an earlier expiry. An update
-        /// that leaves the value unchanged writes nothing, and does not change the expiry.
+        /// Without it, a new value never expires, and an update or a `compare_and_set` of a value
+        /// that has an expiry fails with [`Error::Backend`](crate::Error::Backend). An update that
+        /// leaves the value unchanged writes nothing, and does not change the expiry.
         pub fn expire(self, expiry: $crate::Expiry) -> Self {
             self.set(|request| request.expire(expiry))
         }

@@ -38,8 +38,8 @@ use crate::{
 /// # Ok(()) }
 /// ```
 ///
-/// The value is not a plain Redis string, so `GET` cannot read it. By default, each write removes
-/// the value's expiry; [`expire`](Self::expire) sets or keeps one.
+/// The value is not a plain Redis string, so `GET` cannot read it. To change a value that has an
+/// expiry, say by [`expire`](Self::expire) what becomes of it.
 ///
 /// An attempt may see an outdated value, and is then not written. **Under a lock, an update sees no
 /// value from before the grant**, whichever client of the process holds the lock.
@@ -244,7 +244,8 @@ impl<T> Versioned<T> {
 
     /// Writes `value` over any other versioned value, and returns its version, which is greater than the one before.
     ///
-    /// Changes that other clients made since the caller's last read are lost. A key of another type, such as a plain string, is
+    /// Changes that other clients made since the caller's last read are lost, and so is an expiry,
+    /// unless [`expire`](Self::expire) keeps it. A key of another type, such as a plain string, is
     /// refused.
     ///
     /// # Errors

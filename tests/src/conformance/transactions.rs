@@ -63,6 +63,10 @@ pub(super) fn have_an_expiry_each(context: Context<'_>) {
     let all = values(context, ["persist", "keep", "after"]);
     let expiring = all.clone().map(|value| value.expire(Expiry::After(hour)));
     write(&*client, &expiring, None, &["1"; 3]).expect("created");
+    let one_unstated = [expiring[0].clone(), all[1].clone()];
+    let error = write(&*client, &one_unstated, None, &["2"; 2]).expect_err("it has an expiry");
+    assert!(error.to_string().contains("keep` has an expiry"), "{error}");
+    assert_eq!(read(&*client, &all), ["1"; 3]);
     let expiries = [Expiry::Persist, Expiry::Keep, Expiry::After(hour * 9)];
     let all: Vec<_> = all.into_iter().zip(expiries).map(|(it, expiry)| it.expire(expiry)).collect();
     write(&*client, &all, None, &["2"; 3]).expect("changed");

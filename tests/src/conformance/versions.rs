@@ -167,7 +167,8 @@ pub(super) fn no_increment_is_lost_to_removals(context: ValueContext<'_>) {
         let writers: Vec<_> = (0..WRITERS)
             .map(|nth| {
                 let client = if nth % 2 == 0 { shared.clone() } else { context.client() };
-                let value = client.value(&context.value_options("n"));
+                // An increment must not expire with the 0 that a taker has left.
+                let value = client.value(&context.value_options("n").expire(Expiry::Persist));
                 scope.spawn(move || {
                     for _ in 0..each {
                         value.update_or(b"0", &mut add_one).expect("update");

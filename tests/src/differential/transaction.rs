@@ -52,7 +52,12 @@ fn part(key: &Key) -> impl Strategy<Value = Part> + use<> {
         version,
         write_id: None,
     });
-    let expiries = vec![Expiry::Persist, Expiry::Keep, Expiry::After(Duration::from_secs(600))];
+    let expiries = vec![
+        Expiry::Unstated,
+        Expiry::Persist,
+        Expiry::Keep,
+        Expiry::After(Duration::from_secs(600)),
+    ];
     let new = (text, select(expiries)).prop_map(|(text, expiry)| NewValue {
         value: text.into(),
         write_id: WriteId(1),

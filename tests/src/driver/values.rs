@@ -30,10 +30,10 @@ pub struct ValueOptions {
 }
 
 impl ValueOptions {
-    /// A value that stays, with more than enough attempts and time for it.
+    /// A value without `expire`, with more than enough attempts and time for it.
     #[must_use]
     pub fn new(key: impl AsRef<[u8]>) -> Self {
-        let (expiry, timeout) = (Expiry::Persist, Duration::from_secs(60));
+        let (expiry, timeout) = (Expiry::default(), Duration::from_secs(60));
         let key = key.as_ref().to_vec();
         Self { key, expiry, initial_version: None, attempts: 10_000, timeout, by_attribute: false }
     }

@@ -30,7 +30,7 @@ fn use_everything(client: &dyn TestClient) {
     guard.extend(Duration::from_secs(900)).expect("a renewal");
     assert_eq!(guard.release().expect("a release"), ReleaseOutcome::Released);
 
-    let value = client.value(&ValueOptions::new("v"));
+    let value = client.value(&plain_value());
     let version = value.create(b"1").expect("a value");
     let version = value.compare_and_set(b"2", version).expect("a write");
     assert_eq!(value.read().expect("a read").expect("a value").value, b"2");
@@ -74,10 +74,15 @@ fn scripts_replace_commands_that_only_a_proxy_refuses(driver: &dyn Driver) {
     }
 }
 
+/// Returns the options with which `compare_and_set` needs no script on Tair.
+fn plain_value() -> ValueOptions {
+    ValueOptions::new("v").expire(tairlock::Expiry::Persist)
+}
+
 fn user_without_scripts_keeps_the_commands(driver: &dyn Driver) {
     let server = tair(Server::redis7()).user("app on >pw ~* +@all -@scripting");
     let server = server.start().expect("a server");
-    let value = ValueOptions::new("v");
+    let value = plain_value();
     let version = patient_client_at(driver, server.url()).value(&value).create(b"1").unwrap();
     let proxy = Proxy::start(server.addr()).expect("a proxy");
     (0..2).for_each(|_| proxy.once("EXCAS", Fault::Answer(BRIEF.into())));

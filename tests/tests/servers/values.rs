@@ -345,7 +345,10 @@ fn foreign_tairstring_is_read_or_refused(driver: &dyn Driver) {
 fn reworded_refusal_is_a_conflict(driver: &dyn Driver) {
     let server = tair().start().expect("a server");
     let proxy = Proxy::start(server.addr()).expect("a proxy");
-    let value = warmed_up(&*client_at(driver, proxy.url()));
+    let client = client_at(driver, proxy.url());
+    warmed_up(&*client);
+    // Only with `persist` is the write a plain `EXCAS`.
+    let value = client.value(&ValueOptions::new("k").expire(Expiry::Persist));
     let Snapshot { version, .. } = read_existing(&*value);
     let value_and_version = format!("$1\r\n0\r\n:{version}\r\n");
     for word in ["-ERR update version is stale\r\n", "$9\r\nwhatever \r\n", "+CAS_FAILED\r\n"] {

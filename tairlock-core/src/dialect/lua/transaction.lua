@@ -44,6 +44,7 @@ local function commit(found, args)
       local change = {
         index = i, exists = found[i], version = args[at + 4], bytes = args[at + 5], mark = args[at + 6], expiry = args[at + 7],
       }
+      if change.expiry == 'unstated' and keys[i].ttl() >= 0 then return {'expires', tostring(i)} end
       if change.version == 'clock' then change.version = string.format('%.0f', clock_in_micros()) end
       form.prepare(values[i], change)
       writes[#writes + 1] = change

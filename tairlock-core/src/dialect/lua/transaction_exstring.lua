@@ -4,7 +4,6 @@ local values, form = {}, {}
 values[#values + 1] = {
   get = function() return redis.pcall('EXGET', KEYS[1]) end,
   set = function(bytes, ...) redis.call('EXSET', KEYS[1], bytes, ...) end,
-  ttl = function() return redis.call('PTTL', KEYS[1]) end,
   expire_at = function(at) redis.pcall('PEXPIREAT', KEYS[1], at) end,
 }
 -- end for each key
@@ -21,7 +20,7 @@ end
 
 function form.prepare(value, change)
   change.left = tonumber(change.expiry) and change.expiry
-  if change.expiry == 'keep' then change.left, change.at = read_expiry(value.ttl) end
+  if change.expiry == 'keep' then change.left, change.at = read_expiry(keys[change.index].ttl) end
   -- EXSET refuses a TTL of 0.
   if change.left == '0' then change.left = '1' end
 end

@@ -30,6 +30,6 @@ end
 
 function form.expire(value, change)
   if change.expiry == 'persist' then return value.persist() end
-  if change.expiry ~= 'keep' then return value.expire(change.expiry) end
+  if tonumber(change.expiry) then return value.expire(change.expiry) end
 end
 

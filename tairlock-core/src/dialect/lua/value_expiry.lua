@@ -3,7 +3,7 @@ local function with_expiry(expiry, reply)
   local set
   if expiry == 'persist' then
     set = redis.pcall('PERSIST', KEYS[1])
-  elseif expiry ~= 'keep' then
+  elseif expiry ~= 'keep' and expiry ~= 'unstated' then
     set = redis.pcall('PEXPIRE', KEYS[1], expiry)
   end
   if type(set) ~= 'table' then return reply end

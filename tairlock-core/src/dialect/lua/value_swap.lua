@@ -5,5 +5,6 @@ end
 if held[1] ~= ARGV[1] or not is_base(held[2], ARGV[6]) then
   return {'held', held[1], held[2], held[3]}
 end
+if ARGV[5] == 'unstated' and redis.call('PTTL', KEYS[1]) ~= -1 then return {'expires'} end
 redis.call('HSET', KEYS[1], 'version', ARGV[2], 'value', ARGV[3], 'mark', ARGV[4])
 return with_expiry(ARGV[5], 'done')

@@ -224,8 +224,8 @@ async fn forget_unknown_removes_no_success() {
 #[tokio::test]
 async fn run_recognises_its_record_without_the_description() {
     let store = TestStore::new();
-    let (once, record) =
-        (store.client().once("k"), store.machine("old").versioned::<()>(RECORD).text());
+    let once = store.client().once("k");
+    let record = store.machine("old").versioned::<()>(RECORD).text().expire(tairlock::Expiry::Keep);
     let strip = |text: &mut String| {
         text.replace_range("begun 0123456789abcdef".len().., "\n");
         Outcome::Ok(7)

@@ -23,6 +23,7 @@ pub(super) const CASES: &[Case] = &[
     foreign_value_is_named_and_kept,
     denied_read_is_no_missing_value,
     denied_expiry_is_reported,
+    unstated_expiry_is_not_guessed,
     denied_write_leaves_every_value,
     commit_on_both_forms_keeps_each_form,
     ended_writer_guards_no_commit,
@@ -158,6 +159,33 @@ fn denied_expiry_is_reported(server: &mut Session) -> Checked {
             server.answers(&op, "NOEXPIRY")?;
             server.reads("HGET k value", "new")?;
         }
+    }
+    Ok(())
+}
+
+fn unstated_expiry_is_not_guessed(server: &mut Session) -> Checked {
+    let unstated = || swap(Expiry::Unstated);
+    for (form, value) in
+        [(Form::Hashes, HASH), (Form::TairStrings, TAIR_STRING), (Form::TairStrings, HASH)]
+    {
+        server.form = form;
+        for op in [single(unstated()), commit([unstated(), create(LATER)])] {
+            server.given(&[value, "PEXPIRE k 600000"])?;
+            let before = server.run("DUMP k")?;
+            server.answers(&op, "`k` has an expiry")?;
+            server.reads("DUMP k", &before)?;
+            server.reads("EXISTS j", "0")?;
+            server.run("PERSIST k")?;
+            server.answers(&op, "Ok")?;
+            server.reads("PTTL k", "-1")?;
+        }
+        server.given(&[value, "PEXPIRE k 600000"])?;
+        server.answers(&single(overwrite(Expiry::Unstated)), "Written")?;
+        server.reads("PTTL k", "-1")?;
+        // The value is in its last millisecond.
+        server.given(&[value])?;
+        server.stub(r#""PTTL": [0]"#);
+        server.answers(&commit([unstated()]), "`k` has an expiry")?;
     }
     Ok(())
 }

@@ -41,7 +41,11 @@ async fn only_a_write_changes_an_expiry() -> anyhow::Result<()> {
     seats[0].update(assign(7)).await?;
     let seen = seats[1].read().await?.unwrap();
     seats[1].compare_and_set(&seen.value, seen.version).await?;
-    store.client().versioned::<u32>("persisted").update(assign(8)).await?;
+    let unstated = store.client().versioned::<u32>("unchanged");
+    unstated.update(assign(7)).await?;
+    let error = unstated.update(assign(8)).await.unwrap_err().to_string();
+    assert!(error.contains("`unchanged` has an expiry"), "{error}");
+    seats[2].clone().expire(Expiry::Persist).update(assign(8)).await?;
 
     for expected in [[false, true, true], [false, false, true]] {
         store.advance(secs(40)).await;
