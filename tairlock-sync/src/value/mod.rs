@@ -193,6 +193,9 @@ impl<T> Versioned<T> {
     ///
     /// A server that loses writes in a failover issues their versions again. Only [`update`](Self::update) notices that.
     ///
+    /// With JSON, the call fails if the stored value has data that `T` does not read. To know, it
+    /// first reads the value, unless this handle has just seen that version.
+    ///
     /// ```
     /// # fn main() -> Result<(), tairlock_sync::Error> {
     /// # let client = tairlock_sync::Client::in_memory();
@@ -208,7 +211,7 @@ impl<T> Versioned<T> {
     /// # Errors
     /// [`Error::Conflict`] if the value has another version or was removed; [`Error::MaybeCommitted`] if a reply was
     /// lost and the current value does not show whether the write took effect; [`Error::Encode`], [`Error::Backend`],
-    /// [`Error::Config`], [`Error::Closed`].
+    /// [`Error::Decode`], [`Error::Config`], [`Error::Closed`].
     pub fn compare_and_set(&self, value: &T, version: u64) -> Result<u64, Error> {
         report(self.write(|request, id| Ok(request.swap(self.encoded(value)?, version, id))))
     }
@@ -327,7 +330,7 @@ impl<T> Versioned<T> {
         let (client, request, cached) = self.validate()?;
         let inner = client.inner();
         let op = op(request, WriteId::from_seed(inner.state.next_seed()))?;
-        complete(&inner.state.clock, access::write(inner, request, cached, op))
+        complete(&inner.state.clock, access::write(inner, request, cached, self.codec, op))
     }
 }
 

@@ -208,6 +208,9 @@ impl<T> Versioned<T> {
     ///
     /// A server that loses writes in a failover issues their versions again. Only [`update`](Self::update) notices that.
     ///
+    /// With JSON, the call fails if the stored value has data that `T` does not read. To know, it
+    /// first reads the value, unless this handle has just seen that version.
+    ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
     /// # let client = tairlock::Client::in_memory();
@@ -223,7 +226,7 @@ impl<T> Versioned<T> {
     /// # Errors
     /// [`Error::Conflict`] if the value has another version or was removed; [`Error::MaybeCommitted`] if a reply was
     /// lost and the current value does not show whether the write took effect; [`Error::Encode`], [`Error::Backend`],
-    /// [`Error::Config`], [`Error::Closed`].
+    /// [`Error::Decode`], [`Error::Config`], [`Error::Closed`].
     ///
     /// # Cancel safety
     /// If the future is dropped, the write may take effect or not, but never in part.
@@ -354,7 +357,7 @@ impl<T> Versioned<T> {
         let (client, request, cached) = self.validate()?;
         let inner = client.inner();
         let op = op(request, WriteId::from_seed(inner.state.next_seed()))?;
-        complete(&inner.state.clock, access::write(inner, request, cached, op)).await
+        complete(&inner.state.clock, access::write(inner, request, cached, self.codec, op)).await
     }
 }
 

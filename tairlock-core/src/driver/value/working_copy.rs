@@ -1,10 +1,9 @@
 //! The copy of a value that an update changes, and its difference from the stored value.
 
-use std::{any::type_name, fmt, sync::Arc};
+use std::{fmt, sync::Arc};
 
 use crate::{
     Codec, Error, Key,
-    telemetry::misuse::log_erased_data,
     value::{Change, ValueRequest},
 };
 
@@ -63,21 +62,13 @@ impl<T> WorkingCopy<T> {
             after if after == self.before => Change::Nothing,
             Some(bytes) => {
                 self.codec.check_writable(&self.key, &bytes)?;
-                self.warn_of_erased_data();
+                if let (Some(stored), Some(before)) = (&self.stored, &self.before) {
+                    self.codec.check_all_read(&self.key, stored, before)?;
+                }
                 Change::Write(bytes.into())
             }
             None => Change::Remove,
         })
-    }
-
-    /// Warns if the type has not read all of the stored value, which a write is about to replace.
-    fn warn_of_erased_data(&self) {
-        if let Some(erases_data) = self.codec.erases_data
-            && let (Some(stored), Some(before)) = (&self.stored, &self.before)
-            && erases_data(stored, before)
-        {
-            log_erased_data(&self.key, type_name::<T>());
-        }
     }
 }
 

@@ -1,12 +1,10 @@
-//! The strict codec on random documents, and on random updates by an older version.
+//! The default codec on random documents, and on random updates by an older version.
 
 use std::{cell::RefCell, collections::HashMap};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::IgnoredAny};
 use serde_json::{Value, json};
-use tairlock_sync::{Client, Codec, Error, Key};
-
-use crate::listen;
+use tairlock_sync::{Client, Error};
 
 struct Random(u64);
 
@@ -117,10 +115,12 @@ impl Serialize for Any {
 #[test]
 fn respelled_document_is_read_and_damaged_one_is_refused() {
     let random = &mut Random(1);
-    let key = Key::new("k").unwrap();
+    let client = Client::in_memory();
+    let bytes = client.versioned::<()>("k").bytes();
     let is_read = |stored: &[u8], rewritten: &Value| {
         REWRITTEN.set(rewritten.clone());
-        Codec::<Any>::STRICT_JSON.decode(&key, stored).is_ok()
+        let version = bytes.overwrite(&stored.to_vec()).unwrap();
+        client.versioned("k").compare_and_set(&Any, version).is_ok()
     };
     let mut damaged = 0;
     for _ in 0..5_000 {
@@ -203,11 +203,10 @@ fn account(random: &mut Random) -> (new::Account, bool) {
 
 #[test]
 fn old_version_is_refused_or_stores_what_the_new_one_would() {
-    listen();
     let random = &mut Random(1);
     let client = Client::in_memory();
     let text = client.versioned::<String>("v").text();
-    let strict = client.versioned_with("v", Codec::STRICT_JSON);
+    let older = client.versioned("v");
     let mut refused = 0;
     for _ in 0..3_000 {
         let (mut account, has_note) = account(random);
@@ -215,13 +214,19 @@ fn old_version_is_refused_or_stores_what_the_new_one_would() {
         text.overwrite(&stored).unwrap();
         let body = random.below(12);
         let id = random.below(1_000_000);
-        let result = strict.update(|it| {
+        let mut has_changed = false;
+        let result = older.update(|it: &mut old::Account| {
+            let before = it.clone();
             old::change(it, body, id);
+            has_changed = *it != before;
             Ok::<_, Error>(())
         });
         let after = text.read().unwrap().unwrap().value;
-        if has_note {
-            assert!(matches!(result, Err(Error::Decode { .. })), "{stored}: {result:?}");
+        if !has_changed {
+            result.unwrap();
+            assert_eq!(after, stored);
+        } else if has_note {
+            assert!(matches!(result, Err(Error::Encode { .. })), "{stored}: {result:?}");
             assert_eq!(after, stored);
             refused += 1;
         } else {

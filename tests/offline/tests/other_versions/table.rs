@@ -10,7 +10,6 @@ use serde_json::{Map, Value};
 use tairlock_sync::{Client, Codec, Error};
 
 use self::Stored::{Refused, Right, Wrong};
-use crate::{listen, warnings};
 
 macro_rules! types {
     ($($item:item)*) => { $(#[derive(Serialize, Deserialize)] $item)* };
@@ -45,6 +44,7 @@ types! {
     enum Renamed { #[serde(alias = "Frozen")] Suspended }
     struct Sparse { cents: u64, #[serde(default, skip_serializing_if = "Option::is_none")] new: Option<u32> }
     struct SparseList { cents: u64, #[serde(default, skip_serializing_if = "Vec::is_empty")] new: Vec<u32> }
+    struct Limits { #[serde(alias = "old")] new: HashMap<String, u32> }
     struct Mail1 { email: String }
     struct Mail2 { email: String, is_verified: bool }
     struct Anagram { cents: u64, #[serde(default)] wen: u8 }
@@ -60,38 +60,32 @@ enum Stored {
     Refused,
 }
 
-/// The result of the default codec, the number of its warnings, and the result of the strict codec.
-type Outcome = (Stored, usize, Stored);
+/// The result of the default codec, and that of the lossy one.
+type Outcome = (Stored, Stored);
 
-const LOST: Outcome = (Wrong, 1, Refused);
-const LOST_SILENTLY: Outcome = (Wrong, 0, Refused);
-const INTENDED: Outcome = (Right, 1, Refused);
-const HARMLESS: Outcome = (Right, 0, Right);
-const FALSE_ALARM: Outcome = (Right, 1, Refused);
-const UNSEEN: Outcome = (Wrong, 0, Wrong);
-
-/// Gives each row a type of its own, since a type gets only one warning.
-#[derive(Serialize, Deserialize)]
-#[serde(transparent)]
-struct Row<T, const LINE: u32>(T);
+const LOST: Outcome = (Refused, Wrong);
+const INTENDED: Outcome = (Refused, Right);
+const HARMLESS: Outcome = (Right, Right);
+const FALSE_ALARM: Outcome = (Refused, Right);
+const UNSEEN: Outcome = (Wrong, Wrong);
 
 /// Updates `stored` with each codec. A `right` result contains these texts, except those with `!`.
-fn outcome<T: Serialize + DeserializeOwned, const LINE: u32>(
+fn outcome<T: Serialize + DeserializeOwned>(
     right: &[&str],
     stored: String,
     body: fn(&mut T),
 ) -> Outcome {
     let client = Client::in_memory();
     let text = client.versioned::<String>("v").text();
-    let [default, strict] = [Codec::JSON, Codec::STRICT_JSON].map(|codec| {
+    let [default, lossy] = [Codec::JSON, Codec::LOSSY_JSON].map(|codec| {
         text.overwrite(&stored).unwrap();
-        let result = client.versioned_with("v", codec).update(|it: &mut Row<T, LINE>| {
-            body(&mut it.0);
+        let result = client.versioned_with("v", codec).update(|it| {
+            body(it);
             Ok(())
         });
         judge(result, &stored, &text.read().unwrap().unwrap().value, right)
     });
-    (default, warnings::<Row<T, LINE>>().len(), strict)
+    (default, lossy)
 }
 
 fn judge(result: Result<(), Error>, before: &str, after: &str, right: &[&str]) -> Stored {
@@ -102,14 +96,14 @@ fn judge(result: Result<(), Error>, before: &str, after: &str, right: &[&str]) -
     match result {
         Ok(()) if right.iter().all(fits) => Right,
         Ok(()) => Wrong,
-        Err(Error::Decode { .. } | Error::Encode { .. }) if after == before => Refused,
+        Err(Error::Encode { .. }) if after == before => Refused,
         Err(error) => panic!("{before} became {after}: {error}"),
     }
 }
 
 macro_rules! row {
     ($expected:expr, $name:expr, $right:expr, $type:ty, $stored:expr, $body:expr) => {
-        ($name, $expected, outcome::<$type, { line!() }>($right, Into::into($stored), $body))
+        ($name, $expected, outcome::<$type>($right, Into::into($stored), $body))
     };
 }
 
@@ -131,7 +125,6 @@ fn item(id: u32, is_gift: bool) -> Item2 {
 
 #[test]
 fn each_pair_of_versions_has_its_outcome() {
-    listen();
     let mut wrong = rows();
     wrong.retain(|(_, expected, found)| expected != found);
     let lines: Vec<_> = wrong.iter().map(|row| format!("{row:?}")).collect();
@@ -144,7 +137,9 @@ fn rows() -> Vec<(&'static str, Outcome, Outcome)> {
     const GIFT: &[&str] = &[r#""is_gift":true"#];
     const SIX: &[&str] = &[r#""cents":6"#];
     let (gift, two) = (|| item(1, true), || has([item(1, true), item(2, false)]));
-    let many = || (0..40).map(|n| (format!("k{n}"), n)).collect::<HashMap<_, u32>>();
+    let map = |len| (0..len).map(|n| (format!("k{n}"), n)).collect::<HashMap<_, u32>>();
+    let many = || map(40);
+    let names = |len| (0..len).map(|cents| Named1 { cents, name: format!("n{cents}") }).collect::<Vec<_>>();
     vec![
         // The later version's data should survive.
         row!(LOST, "a field", &[r#""new":true"#], V1, v2(true), |it| it.cents += 1),
@@ -168,14 +163,13 @@ fn rows() -> Vec<(&'static str, Outcome, Outcome)> {
         row!(LOST, "in a flattened struct", GIFT, Flat<Item1>, json(Flat { cents: 5, part: gift() }), |it| it.cents += 1),
         row!(LOST, "a variant, in a flattened Option", &["Disputed"], Flat<Option<Closed1>>, json(Flat { cents: 5, part: Step2::Disputed { case: 77 } }), |it| it.cents += 1),
         row!(LOST, "below deny_unknown_fields", GIFT, Denying<Item1>, has(gift()), |it| it.cents += 1),
-        row!(LOST, "a u128, in the guide's `unknown`", &["20000000000000000001"], Recipe, v2(20_000_000_000_000_000_001_u128), |it| it.cents += 1),
-        row!(LOST_SILENTLY, "the guide's `unknown` beside a map", &["!10"], RecipeAndMap, r#"{"eu":10}"#, |it| _ = it.limits.insert("eu".into(), 7)),
-        row!(LOST_SILENTLY, "the same, and two entries swap", &[r#"!"a":1"#], RecipeAndMap, r#"{"a":1,"b":2,"a":1,"b":2}"#, |it| it.limits.extend([("a".into(), 2), ("b".into(), 1)])),
+        row!(LOST, "a u128, in a flattened map of unknown fields", &["20000000000000000001"], Recipe, v2(20_000_000_000_000_000_001_u128), |it| it.cents += 1),
         row!(LOST, "a u64, read as f64", &["9007199254740993"], Has<f64>, has(9_007_199_254_740_993_u64), |it| it.cents += 1),
         row!(LOST, "an f64, read as f32", &["0.123456789012"], Has<f32>, has(0.123_456_789_012), |it| it.cents += 1),
         row!(LOST, "a field that had `skip`", &["77"], Skipping, v2(77), |it| it.cents += 1),
         row!(LOST, "a field that had `skip_deserializing`", &["77"], NotReading, v2(77), |it| it.cents += 1),
         row!(LOST, "a new name, read by the old version", &["Ada"], Named1, json(Named2 { cents: 5, full_name: "Ada".into() }), |it| it.cents += 1),
+        row!(LOST, "one field among many aliases", &[r#""new":7"#], Has<Vec<Named2>>, has(names(3_000)).replace(r#""n2999""#, r#""n2999","new":7"#), |it| it.cents += 1),
 
         // The body replaces the thing that the later version's data belongs to, so that data should go.
         row!(INTENDED, "`*it = Default::default()`", &["!Ada"], V1, v2("Ada"), |it| *it = V1::default()),
@@ -187,11 +181,8 @@ fn rows() -> Vec<(&'static str, Outcome, Outcome)> {
         // The updating program is the later one, and means to drop or to convert the data.
         row!(INTENDED, "a field with personal data", &["!Ada"], V1, v2("Ada"), |it| it.cents += 1),
         row!(INTENDED, "a field with `skip_serializing`", &["!Ada"], NotWriting, v2("Ada"), |it| it.cents += 1),
-        row!(INTENDED, "a name, by `alias`", &["full_name"], Named2, json(Named1 { cents: 5, name: "Ada".into() }), |it| it.cents += 1),
-        row!(INTENDED, "the same, and that field changes", &["Bob", "!Ada"], Named2, json(Named1 { cents: 5, name: "Ada".into() }), |it| it.full_name = "Bob".into()),
-        row!(INTENDED, "a variant's name, by `alias`", &["Suspended"], Has<Renamed>, has(Status2::Frozen), |it| it.cents += 1),
 
-        // Nothing is at stake: no warning and no refusal is right.
+        // Nothing is at stake: no refusal is right.
         row!(HARMLESS, "the same type", SIX, V1, json(V1 { cents: 5 }), |it| it.cents += 1),
         row!(HARMLESS, "the later version reads an old value", SIX, V2<bool>, json(V1 { cents: 5 }), |it| it.cents += 1),
         row!(HARMLESS, "a new field that is None", SIX, V1, v2(None::<u8>), |it| it.cents += 1),
@@ -206,19 +197,28 @@ fn rows() -> Vec<(&'static str, Outcome, Outcome)> {
         row!(HARMLESS, "null, with skip_serializing_if", SIX, Sparse, v2(None::<u8>), |it| it.cents += 1),
         row!(HARMLESS, "extreme numbers", SIX, Has<(u128, i128, f64, f64, f32)>, has((u128::MAX, i128::MIN, f64::MAX, 5e-324, 0.1_f32)).replace(',', " ,"), |it| it.cents += 1),
         row!(HARMLESS, "a field with `skip` in both", SIX, Skipping, json(Skipping { cents: 5, new: 1 }), |it| it.cents += 1),
-        row!(HARMLESS, "the guide's `unknown`", GIFT, Recipe, v2(gift()), |it| it.cents += 1),
+        row!(HARMLESS, "a flattened map of unknown fields", GIFT, Recipe, v2(gift()), |it| it.cents += 1),
         row!(HARMLESS, "an untyped Value", GIFT, Has<Value>, r#"{"cents":5,"part":{"z":1.50,"is_gift":true}}"#, |it| it.cents += 1),
+        row!(HARMLESS, "a name, by `alias`", &["full_name"], Named2, json(Named1 { cents: 5, name: "Ada".into() }), |it| it.cents += 1),
+        row!(HARMLESS, "the same, and that field changes", &["Bob", "!Ada"], Named2, json(Named1 { cents: 5, name: "Ada".into() }), |it| it.full_name = "Bob".into()),
+        row!(HARMLESS, "a variant's name, by `alias`", &["Suspended"], Has<Renamed>, has(Status2::Frozen), |it| it.cents += 1),
+        row!(HARMLESS, "an empty list, with skip_serializing_if", SIX, SparseList, v2([0; 0]), |it| it.cents += 1),
+        row!(HARMLESS, "another spelling of an address", SIX, Has<Ipv6Addr>, has("2001:DB8:0::1"), |it| it.cents += 1),
+        row!(HARMLESS, "an alias in each of many entries", &["full_name", "!\"name"], Has<Vec<Named2>>, has(names(3_000)), |it| it.cents += 1),
+        row!(HARMLESS, "an alias of a large map", &["k2999"], Limits, json(HashMap::from([("old", map(3_000))])), |it| _ = it.new.remove("k0")),
+        row!(HARMLESS, "skip_serializing_if in each of many entries", SIX, Has<Vec<SparseList>>, has((0..3_000).map(|cents| V2 { cents, new: [0; 0] }).collect::<Vec<_>>()), |it| it.cents += 1),
 
         // Harmless too, but the comparison cannot know that.
-        row!(FALSE_ALARM, "an empty list, with skip_serializing_if", SIX, SparseList, v2([0; 0]), |it| it.cents += 1),
-        row!(FALSE_ALARM, "another spelling of an address", SIX, Has<Ipv6Addr>, has("2001:DB8:0::1"), |it| it.cents += 1),
         row!(FALSE_ALARM, "a cache with `skip_deserializing` in both", SIX, NotReading, json(NotReading { cents: 5, new: 3 }), |it| { it.cents += 1; it.new = 4 }),
         row!(FALSE_ALARM, "a new field that still has its default", SIX, V1, v2(false), |it| it.cents += 1),
+        row!(FALSE_ALARM, "more spellings than can be tried", SIX, Has<Vec<Ipv6Addr>>, has((0..3_000).map(|n| format!("A::{n}")).collect::<Vec<_>>()), |it| it.cents += 1),
 
         // Losses that the comparison does not see.
         row!(UNSEEN, "a null that differs from the default", &["null"], V1, v2(None::<u8>), |it| it.cents += 1),
         row!(UNSEEN, "digits beyond those of an f64", &["0.10000000000000000001"], Has<f64>, r#"{"cents":5,"part":0.10000000000000000001}"#, |it| it.cents += 1),
         row!(UNSEEN, "the order of a list, read as a set", &["[2,1]"], Has<BTreeSet<u8>>, has([2, 1]), |it| it.cents += 1),
-        row!(LOST_SILENTLY, "an anagram of a missing field", &["new"], Anagram, v2(0), |it| it.cents += 1),
+        row!(UNSEEN, "an anagram of a missing field", &["new"], Anagram, v2(0), |it| it.cents += 1),
+        row!(UNSEEN, "a flattened map of unknown fields beside a map", &["!10"], RecipeAndMap, r#"{"eu":10}"#, |it| _ = it.limits.insert("eu".into(), 7)),
+        row!(UNSEEN, "the same, and two entries swap", &[r#"!"a":1"#], RecipeAndMap, r#"{"a":1,"b":2,"a":1,"b":2}"#, |it| it.limits.extend([("a".into(), 2), ("b".into(), 1)])),
     ]
 }
