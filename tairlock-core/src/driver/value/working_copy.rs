@@ -17,7 +17,15 @@ pub struct WorkingCopy<T> {
     stored: Option<Arc<[u8]>>,
     /// The stored value of the last copy, encoded again by this codec. Another program may have written an equal value with other
     /// whitespace.
-    before: Option<Vec<u8>>,
+    before: Option<Encoded>,
+}
+
+/// A value as it would be written. Its shape counts too: JSON has the same bytes for `None` and for
+/// `Some(None)`, and such a change must be refused instead of being ignored.
+#[derive(Clone, PartialEq)]
+struct Encoded {
+    bytes: Vec<u8>,
+    shape: Option<u64>,
 }
 
 impl<T> fmt::Debug for WorkingCopy<T> {
@@ -47,7 +55,7 @@ impl<T> WorkingCopy<T> {
         let value = self.codec.decode(&self.key, bytes)?;
         // A default is not stored yet, so it is a change even if the body leaves it as it is.
         if copy.is_some() {
-            self.before = Some(self.codec.encode_unchecked(&self.key, &value)?);
+            self.before = Some(self.encode(&value)?);
         }
         Ok(Some(value))
     }
@@ -57,18 +65,23 @@ impl<T> WorkingCopy<T> {
     /// # Errors
     /// [`Error::Encode`].
     pub fn diff(&self, value: Option<&T>) -> Result<Change, Error> {
-        let after = value.map(|value| self.codec.encode_unchecked(&self.key, value)).transpose()?;
+        let after = value.map(|value| self.encode(value)).transpose()?;
         Ok(match after {
             after if after == self.before => Change::Nothing,
-            Some(bytes) => {
-                self.codec.check_writable(&self.key, &bytes)?;
+            Some(Encoded { bytes, shape }) => {
+                self.codec.check_writable(&self.key, shape, &bytes)?;
                 if let (Some(stored), Some(before)) = (&self.stored, &self.before) {
-                    self.codec.check_all_read(&self.key, stored, before)?;
+                    self.codec.check_all_read(&self.key, stored, &before.bytes)?;
                 }
                 Change::Write(bytes.into())
             }
             None => Change::Remove,
         })
+    }
+
+    fn encode(&self, value: &T) -> Result<Encoded, Error> {
+        let bytes = self.codec.encode_unchecked(&self.key, value)?;
+        Ok(Encoded { bytes, shape: self.codec.shape(value) })
     }
 }
 

@@ -1,5 +1,7 @@
-//! One version of a program stores a value, and another version updates it.
+//! One version of a program stores a value, and another version updates it, or the same one reads
+//! it back.
 
 mod properties;
+mod read_back;
 mod refusal;
 mod table;
