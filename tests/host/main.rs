@@ -38,7 +38,8 @@ async fn count(client: &Client, is_first: &AtomicBool) -> Result<u32, HostError>
     let read = visits.read().await?;
     let before = read.as_ref().map_or(0, |it| it.value);
     if is_first.swap(false, Ordering::Relaxed) {
-        visits.overwrite(&before).await?;
+        let rival = visits.clone();
+        tokio::spawn(async move { rival.overwrite(&before).await }).await.expect("no panic")?;
     }
     match read {
         Some(read) => visits.compare_and_set(&(before + 1), read.version).await?,

@@ -231,6 +231,25 @@ pub enum ConfigError {
         "the body has changed the length of its list of values; leave one copy for each, and remove a value by `optional`"
     )]
     ListResized,
+    /// The body of an update writes a value, and may run again. That write was not sent.
+    #[error(
+        "value `{key}` is written inside the body of an update, and a conflict would repeat that \
+         write; update the values together by `keys` or `Values`, write after the update, or give \
+         it `max_attempts = 1`"
+    )]
+    #[non_exhaustive]
+    WriteInsideUpdate {
+        /// The key of the inner write.
+        key: String,
+    },
+    /// A function that is retried on a conflict has written a value before it met one. That write
+    /// stays, and the function does not run again.
+    #[error(
+        "the function has written a value and then met a conflict; that write stays, and a retry \
+         would repeat it; update the values together by `keys` or `Values`, or retry each write by \
+         itself"
+    )]
+    ConflictAfterWrite,
     /// The lease does not show on one server that its holder is the only one.
     #[error(
         "lock `{key}` cannot guard a write, because it is held {held}; pass the lease of a plain lock or of a writer, on the \

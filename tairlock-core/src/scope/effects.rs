@@ -106,7 +106,7 @@ impl OpenWrite {
     /// Reports that the caller is getting its answer, or that the write was withdrawn. A second call does nothing.
     pub(crate) fn end(&mut self, is_committed: bool) {
         if is_committed {
-            retried::note_commit(!self.runs.is_empty());
+            retried::note_commit();
         }
         for run in self.runs.drain(..) {
             run.with_effects(|effects| {

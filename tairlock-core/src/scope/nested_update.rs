@@ -1,30 +1,35 @@
 //! The bodies of updates that are being polled, and what they must not do.
 //!
-//! A nested update of the same value fails, instead of making the outer update compute again for ever. Any other write inside a body
-//! is a commit of its own, which the next run of the body repeats. That is reported once for each function.
+//! A nested update of the same value fails, instead of making the outer update compute again for
+//! ever. Any other write inside a body is a commit of its own, which the next run of the body would
+//! repeat. It fails before it is sent, so that the mistake shows without contention too.
 //!
 //! The scope follows the polling, as that of a held lock does.
 
 use std::{cell::RefCell, marker::PhantomData, slice, sync::Arc};
 
 use super::{effects::with_unknown_outcome, retried::RetriedConflicts};
-use crate::{Error, Key, process::Seen, telemetry::log_nested_write};
+use crate::{ConfigError, Error, Key};
 
 thread_local! {
-    static RUNNING: RefCell<Vec<Body>> = const { RefCell::new(Vec::new()) };
+    static RUNNING: RefCell<Vec<Update>> = const { RefCell::new(Vec::new()) };
 }
 
-/// One run of the body of an update, or of a function that is repeated on a conflict.
-#[derive(Clone, Debug)]
+/// The body of an update, or of a function that is repeated on a conflict. The default is that of
+/// an update which could not begin.
+#[derive(Clone, Debug, Default)]
 pub struct Body {
-    /// The client and the keys of the update; `None` if the body reads and writes by itself.
-    update: Option<(usize, Keys)>,
-    may_run_again: bool,
-    /// Whether this run has committed a write.
-    has_written: bool,
-    /// The name of the body's type, which contains the path of its function.
-    place: &'static str,
+    /// `None` if the body reads and writes by itself.
+    update: Option<Update>,
     conflicts: Option<RetriedConflicts>,
+}
+
+/// The update that a body computes.
+#[derive(Clone, Debug)]
+struct Update {
+    client: usize,
+    keys: Keys,
+    may_run_again: bool,
 }
 
 /// The keys of an update. Most have one, which needs no allocation.
@@ -41,24 +46,18 @@ impl Keys {
             Self::Several(keys) => keys,
         }
     }
-}
 
-/// A write of a value that has ended.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct EndedWrite<'a> {
-    /// The value's key.
-    pub(crate) key: &'a Key,
-    /// Whether the write was executed.
-    pub(crate) is_committed: bool,
-    /// Whether a write of its kind can return [`Error::Conflict`].
-    pub(crate) may_conflict: bool,
+    fn contains(&self, key: &Key) -> bool {
+        self.as_slice().contains(key)
+    }
 }
 
 impl Body {
     /// Begins an update of `key`. `client` is a number that no other client has during its lifetime.
     ///
     /// # Errors
-    /// [`Error::WouldDeadlock`] inside of the body of such an update.
+    /// [`Error::WouldDeadlock`] inside of the body of such an update; [`Error::Config`] inside of
+    /// another body that may run again.
     pub fn of_update(client: usize, key: &Key, max_attempts: u32) -> Result<Self, Error> {
         Self::of_keys(client, Keys::One(key.clone()), max_attempts)
     }
@@ -73,47 +72,33 @@ impl Body {
     }
 
     fn of_keys(client: usize, keys: Keys, max_attempts: u32) -> Result<Self, Error> {
-        let shared_key = |body: &Self| {
-            let (_, outer) = body.update.as_ref().filter(|(of, _)| *of == client)?;
-            keys.as_slice().iter().find(|key| outer.as_slice().contains(key)).cloned()
+        let shared_key = |outer: &Update| {
+            let is_shared = |key: &&Key| outer.client == client && outer.keys.contains(key);
+            keys.as_slice().iter().find(is_shared).cloned()
         };
         // A thread that ends has no thread-locals left. A nested update then fails after its last attempt.
         if let Ok(Some(key)) = RUNNING.try_with(|all| all.borrow().iter().find_map(shared_key)) {
             return Err(Error::WouldDeadlock { key });
         }
-        Ok(Self { update: Some((client, keys)), ..Self::without_value(max_attempts) })
+        keys.as_slice().iter().try_for_each(|key| check_not_repeated(client, key))?;
+        let update = Update { client, keys, may_run_again: max_attempts > 1 };
+        Ok(Self { update: Some(update), conflicts: None })
     }
 
     /// Returns whether the caller is the body of an update.
     pub(crate) fn is_inside_update() -> bool {
-        RUNNING
-            .try_with(|all| all.borrow().iter().any(|body| body.update.is_some()))
-            .unwrap_or(false)
+        RUNNING.try_with(|all| !all.borrow().is_empty()).unwrap_or(false)
     }
 
-    /// Begins a run of a body that reads and writes by itself.
+    /// Begins a run of a body that reads and writes by itself, in the loop of these `conflicts`.
     #[must_use]
-    pub const fn without_value(max_attempts: u32) -> Self {
-        Self {
-            update: None,
-            may_run_again: max_attempts > 1,
-            has_written: false,
-            place: "",
-            conflicts: None,
-        }
+    pub const fn of_retry(conflicts: RetriedConflicts) -> Self {
+        Self { update: None, conflicts: Some(conflicts) }
     }
 
-    /// As [`Body::without_value`], for a loop that withdraws the `conflicts` which it retries.
-    #[must_use]
-    pub fn of_retry(max_attempts: u32, conflicts: RetriedConflicts) -> Self {
-        Self { conflicts: Some(conflicts), ..Self::without_value(max_attempts) }
-    }
-
-    /// Runs `compute`, which calls or polls the body. `F` is the type of the body's closure or future.
-    pub fn run<F, R>(&mut self, compute: impl FnOnce() -> R) -> R {
-        let body = Self { place: std::any::type_name::<F>(), ..self.clone() };
-        let entered = RUNNING.try_with(|running| running.borrow_mut().push(body));
-        let _scope = entered.is_ok().then(|| Scope(&mut self.has_written, PhantomData));
+    /// Runs `compute`, which calls or polls the body.
+    pub fn run<R>(&self, compute: impl FnOnce() -> R) -> R {
+        let _scope = self.update.clone().and_then(Scope::enter);
         let _attempt = self.conflicts.as_ref().map(RetriedConflicts::enter);
         compute()
     }
@@ -124,49 +109,41 @@ impl Body {
     /// caller would charge again.
     #[must_use]
     pub fn commit_failed(&self, error: Error, has_body_failed: bool) -> Error {
-        if has_body_failed || self.may_run_again { error } else { with_unknown_outcome(error) }
-    }
-
-    /// Takes a write inside of this body. Returns whether another run may repeat a commit.
-    const fn is_repeated(&mut self, write: EndedWrite<'_>) -> bool {
-        let is_repeated = match self.update {
-            Some(_) => write.is_committed,
-            // Such a body is there to write. It runs again if a later write of the same run meets a conflict.
-            None => self.has_written && write.may_conflict,
-        };
-        self.has_written |= write.is_committed;
-        is_repeated && self.may_run_again
+        let may_run_again = self.update.as_ref().is_some_and(|it| it.may_run_again);
+        if has_body_failed || may_run_again { error } else { with_unknown_outcome(error) }
     }
 }
 
-impl EndedWrite<'_> {
-    /// Warns if the caller is a body whose next run would repeat a commit.
-    pub(crate) fn record(self) {
-        static REPORTED: Seen<&str> = Seen::new();
-        let places = RUNNING.try_with(|running| {
-            let mut running = running.borrow_mut();
-            let place = |body: &mut Body| body.is_repeated(self).then_some(body.place);
-            running.iter_mut().filter_map(place).collect::<Vec<_>>()
-        });
-        // The subscriber is code of the program, so it runs outside of the borrow and the lock.
-        for place in places.unwrap_or_default() {
-            if REPORTED.insert(place) {
-                log_nested_write(place.trim_end_matches("::{{closure}}"), self.key);
-            }
-        }
+/// Checks that the caller, which is about to write `key` through `client`, is no body of an update
+/// that may run again.
+///
+/// Another client may write the update's own value, which is how a test causes a conflict.
+pub(crate) fn check_not_repeated(client: usize, key: &Key) -> Result<(), ConfigError> {
+    let repeats = |outer: &Update| {
+        let is_rival = outer.client != client && outer.keys.contains(key);
+        outer.may_run_again && !is_rival
+    };
+    match RUNNING.try_with(|all| all.borrow().iter().any(repeats)) {
+        Ok(true) => Err(ConfigError::WriteInsideUpdate { key: key.to_string() }),
+        _ => Ok(()),
     }
 }
 
-/// Ends the innermost scope when it is dropped, in a panic too, and keeps its `has_written` for the next poll.
+/// Ends the innermost scope when it is dropped, in a panic too.
 ///
 /// It is `!Send`: it ends on the thread that it began on.
-struct Scope<'a>(&'a mut bool, PhantomData<*const ()>);
+struct Scope(PhantomData<*const ()>);
 
-impl Drop for Scope<'_> {
+impl Scope {
+    fn enter(update: Update) -> Option<Self> {
+        RUNNING.try_with(|running| running.borrow_mut().push(update)).ok()?;
+        Some(Self(PhantomData))
+    }
+}
+
+impl Drop for Scope {
     fn drop(&mut self) {
-        if let Ok(Some(body)) = RUNNING.try_with(|running| running.borrow_mut().pop()) {
-            *self.0 = body.has_written;
-        }
+        _ = RUNNING.try_with(|running| running.borrow_mut().pop());
     }
 }
 
@@ -179,15 +156,15 @@ mod tests {
     #[test]
     fn nested_update_of_the_same_value_fails() {
         let (key, other) = (Key::new("k").unwrap(), Key::new("o").unwrap());
-        let begin = |client, key| Body::of_update(client, key, 2);
-        let mut body = begin(1, &key).unwrap();
-        body.run::<(), _>(|| {
+        let begin = |client, key| Body::of_update(client, key, 1);
+        let body = begin(1, &key).unwrap();
+        body.run(|| {
             assert!(matches!(begin(1, &key), Err(Error::WouldDeadlock { .. })));
             assert!(begin(2, &key).is_ok(), "another client's");
-            begin(1, &other).unwrap().run::<(), _>(|| assert!(begin(1, &key).is_err()));
+            begin(1, &other).unwrap().run(|| assert!(begin(1, &key).is_err()));
             assert!(begin(1, &other).is_ok());
         });
-        let panics = AssertUnwindSafe(|| body.run::<(), ()>(|| panic!("on purpose")));
+        let panics = AssertUnwindSafe(|| body.run::<()>(|| panic!("on purpose")));
         assert!(catch_unwind(panics).is_err());
         assert!(begin(1, &key).is_ok());
     }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::reentrancy::for_each_held;
-use crate::Lease;
+use crate::{ConfigError, Lease};
 
 thread_local! {
     /// The retry loops whose attempts are being polled, the innermost last.
@@ -47,12 +47,21 @@ impl RetriedConflicts {
         self.with_attempt(|it| it.ends_in_conflict)
     }
 
-    /// Ends an attempt that has returned a conflict. If it has committed a write, its conflict has
-    /// cut work in half, and stays a failed call.
+    /// Checks that the attempt that has returned a conflict may be followed by another one.
+    ///
+    /// # Errors
+    /// [`ConfigError::ConflictAfterWrite`] if it has committed a write, which the next one would
+    /// repeat. Its conflict has cut work in half, and stays a failed call.
+    pub fn check_repeatable(&self) -> Result<(), ConfigError> {
+        let has_committed = self.with_attempt(|it| it.has_committed);
+        if has_committed { Err(ConfigError::ConflictAfterWrite) } else { Ok(()) }
+    }
+
+    /// Ends an attempt whose conflict is retried.
     pub fn withdraw(&self) {
-        let Attempt { conflicts, has_committed, .. } = self.with_attempt(std::mem::take);
+        let Attempt { conflicts, .. } = self.with_attempt(std::mem::take);
         let (runs, _) = &*self.0;
-        for run in runs.iter().filter(|_| !has_committed) {
+        for run in runs {
             run.with_effects(|it| it.failed_calls = it.failed_calls.saturating_sub(conflicts));
         }
     }
@@ -82,11 +91,11 @@ pub(super) fn note_error(is_conflict: bool) {
 }
 
 /// Notes a commit in all attempts that are being polled.
-pub(super) fn note_commit(is_in_run: bool) {
+pub(super) fn note_commit() {
     _ = POLLED.try_with(|all| {
         for each in all.borrow().iter() {
             each.with_attempt(|it| {
-                it.has_committed |= is_in_run;
+                it.has_committed = true;
                 it.ends_in_conflict = false;
             });
         }

@@ -97,7 +97,8 @@ impl<T> Versioned<T> {
     /// [default](Self::default) is written even if `change` leaves it as it is.
     ///
     /// `change` is called at most [`max_attempts`](Self::max_attempts) times. Its side effects in an attempt that met a conflict are
-    /// not undone. That includes writes of other values, which are therefore logged as a warning.
+    /// not undone. So a write of another value inside of `change` fails with [`Error::Config`], unless
+    /// `max_attempts` is 1.
     ///
     /// Concurrent updates of this client continue on each other's copies, and one write commits several of them. Each
     /// returns after the write that contains its change. A `change` that takes more than 1 ms no longer holds up the others,
@@ -176,7 +177,7 @@ impl<T> Versioned<T> {
             let mut session = self.begin()?;
             loop {
                 let mut copy = session.next_copy()?;
-                let outcome = session.body.run::<F, _>(|| change(&mut copy));
+                let outcome = session.body.run(|| change(&mut copy));
                 let left = match &outcome {
                     Ok(_) => session.change(copy.as_ref()),
                     Err(_) => Change::Nothing,
@@ -311,7 +312,7 @@ impl<T> Versioned<T> {
         loop {
             let (outcome, left) = match session.next_copy()? {
                 None => (None, Change::Nothing),
-                Some(mut copy) => match session.body.run::<F, _>(|| change(&mut copy)) {
+                Some(mut copy) => match session.body.run(|| change(&mut copy)) {
                     Ok(output) => (Some(Ok(output)), session.change(Some(&copy))),
                     Err(own) => (Some(Err(own)), Change::Nothing),
                 },

@@ -48,6 +48,6 @@ impl<F: Future> Future for Compute<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        this.scope.run::<F, _>(|| this.body.poll(cx))
+        this.scope.run(|| this.body.poll(cx))
     }
 }

@@ -127,7 +127,7 @@ impl<T> UpdateLoop<'_, T> {
 impl<'a, T> UpdateLoop<'a, T> {
     /// Returns the scope of one run of the body. The body of an update that could not begin never runs.
     pub(super) fn body(&self) -> Body {
-        self.0.as_ref().map_or(Body::without_value(0), |session| session.body.clone())
+        self.0.as_ref().map_or_else(|_| Body::default(), |session| session.body.clone())
     }
 
     fn session(&mut self) -> Result<&mut UpdateSession<'a, T>, Error> {
@@ -139,7 +139,6 @@ impl<'a, T> UpdateLoop<'a, T> {
 #[derive(Debug)]
 pub struct RetryLoop {
     budget: Result<proto::RetryBudget, ConfigError>,
-    attempts: u32,
     clock: Clock,
     /// The conflicts of the present attempt.
     pub conflicts: RetriedConflicts,
@@ -151,13 +150,13 @@ pub fn retry_loop(attempts: u32, timeout: Duration) -> RetryLoop {
     let clock = scoped_clock();
     let seed = seed_by(&clock);
     let budget = proto::RetryBudget::try_new(attempts, timeout, seed, clock.now());
-    RetryLoop { budget, attempts, clock, conflicts: RetriedConflicts::begin() }
+    RetryLoop { budget, clock, conflicts: RetriedConflicts::begin() }
 }
 
 impl RetryLoop {
     /// Returns the scope of one run of the body.
     pub(super) fn body(&self) -> Body {
-        Body::of_retry(self.attempts, self.conflicts.clone())
+        Body::of_retry(self.conflicts.clone())
     }
 
     /// Checks that the bounds are valid.
@@ -171,9 +170,10 @@ impl RetryLoop {
     /// Pauses after a conflict about `key`.
     ///
     /// # Errors
-    /// [`Error::Exhausted`].
+    /// [`Error::Exhausted`]; [`Error::Config`] if the attempt has committed a write.
     pub async fn backoff(&mut self, key: Option<Key>) -> Result<(), Error> {
         let budget = self.budget.as_mut().map_err(|error| error.clone())?;
+        self.conflicts.check_repeatable()?;
         let at = budget.after_conflict(self.clock.now(), key)?;
         self.conflicts.withdraw();
         if self.clock.now() < at {

@@ -125,7 +125,7 @@ impl<S: ValueSet<Client>> Values<S> {
             let mut update = several_loop(self);
             loop {
                 let mut copies = update.next_copy().await?;
-                let outcome = update.body().run::<F, _>(|| change(&mut copies));
+                let outcome = update.body().run(|| change(&mut copies));
                 if update.commit(copies, outcome.is_err()).await? {
                     return Ok(outcome);
                 }
@@ -198,7 +198,7 @@ impl<S: ValueSet<Client>> SeveralLoop<'_, S> {
 
     /// Returns the scope of one run of the body. The body of an update that could not begin never runs.
     pub(crate) fn body(&self) -> Body {
-        self.begun.as_ref().map_or(Body::without_value(0), |(.., body)| body.clone())
+        self.begun.as_ref().map_or_else(|_| Body::default(), |(.., body)| body.clone())
     }
 }
 

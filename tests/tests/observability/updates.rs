@@ -1,4 +1,4 @@
-//! The outcomes, attempts and conflicts of updates in metrics, and the warning about writes inside a body.
+//! The outcomes, attempts and conflicts of updates in metrics.
 
 use tairlock::{Client, Error, optimistic_retry, testing::TestStore};
 
@@ -119,81 +119,3 @@ fn update_is_recorded_once_at_its_end_or_its_drop() {
     UpdateTelemetry::begin(Some("once")).record_drop(summary(None));
     assert_eq!(counts(), [1.0, 1.0]);
 }
-
-/// Returns the functions that a write of `key` was reported for.
-fn warned(key: &str) -> Vec<String> {
-    let store = recorder::store();
-    let events = store.recorded("a write inside a body that may run again", key);
-    assert!(events.iter().all(|event| event.level == tracing::Level::WARN));
-    events.iter().map(|event| event.fields["function"].clone()).collect()
-}
-
-/// Declares the test of one driver, whose keys begin with the name of its module. `$await` follows each of its calls.
-macro_rules! nested_writes {
-    ($module:ident, $krate:ident, #[$test:meta], [$($async:tt)?], [$($await:tt)*]) => {
-        mod $module {
-            use $krate::{Client, Error, Versioned, optimistic_retry};
-
-            fn key(name: &str) -> String {
-                format!("{}-{name}", stringify!($module))
-            }
-
-            fn value(client: &Client, name: &str) -> Versioned<i64> {
-                client.versioned(key(name)).default(0)
-            }
-
-            fn add(amount: i64) -> impl FnMut(&mut i64) -> Result<(), Error> {
-                move |n| {
-                    *n += amount;
-                    Ok(())
-                }
-            }
-
-            #[optimistic_retry(key = "from", default = 9, max_attempts = attempts, using = client)]
-            $($async)? fn nested(
-                #[value] from: &mut i64,
-                client: &Client,
-                attempts: u32,
-                amount: i64,
-            ) -> Result<(), Error> {
-                *from -= amount;
-                value(client, "nested").update(add(amount))$($await)*
-            }
-
-            #[optimistic_retry]
-            $($async)? fn keyless(client: &Client, names: &[&str]) -> Result<(), Error> {
-                for name in names {
-                    let value = value(client, name);
-                    let seen = value.read()$($await)*?.expect("a number");
-                    value.compare_and_set(&(seen.value + 1), seen.version)$($await)*?;
-                }
-                Ok(())
-            }
-
-            #[$test]
-            $($async)? fn write_that_a_rerun_repeats_is_reported_once() {
-                crate::recorder::listen();
-                let client = Client::in_memory();
-                for name in ["nested", "first", "second"] {
-                    value(&client, name).create(&0)$($await)*.unwrap();
-                }
-                let warned = || ["nested", "first", "second"].map(|name| super::warned(&key(name))).concat();
-
-                // A body that runs once, an inner update that writes nothing, and one write by hand.
-                nested(&client, 1, 1)$($await)*.unwrap();
-                nested(&client, 2, 0)$($await)*.unwrap();
-                keyless(&client, &["first"])$($await)*.unwrap();
-                assert_eq!(warned(), [""; 0]);
-
-                for _ in 0..3 {
-                    nested(&client, 2, 1)$($await)*.unwrap();
-                    keyless(&client, &["first", "second"])$($await)*.unwrap();
-                }
-                assert_eq!(warned(), ["nested", "keyless"].map(|name| format!("{}::{name}", module_path!())));
-            }
-        }
-    };
-}
-
-nested_writes!(asynchronous, tairlock, #[tokio::test], [async], [.await]);
-nested_writes!(blocking, tairlock_sync, #[test], [], []);

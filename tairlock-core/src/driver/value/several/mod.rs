@@ -32,7 +32,7 @@ use crate::{
             update::{TURN, max_delay},
         },
     },
-    scope::nested_update::{Body, EndedWrite},
+    scope::nested_update::Body,
     telemetry::UpdateTelemetry,
     time::Timestamp,
     value::{
@@ -221,7 +221,6 @@ impl SeveralValues {
         let Some(found) = self.found(outcome, Operation::Write)? else {
             created.into_iter().for_each(|at| client.state.writes.on_created(&self.values[at].0));
             self.summary.result = Some(UpdateResult::Committed);
-            EndedWrite { key: self.key(), is_committed: true, may_conflict: false }.record();
             return Ok(true);
         };
         self.summary.conflicts += 1;

@@ -16,9 +16,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::{blocking_client, client};
 
-/// Stores `number` at `key`. Inside a body, this causes a conflict.
+/// Stores `number` at `key`, in a task of its own. Inside a body, this causes a conflict.
 async fn put(key: &str, number: u64) {
-    client().versioned::<u64>(key).overwrite(&number).await.expect("the embedded store responds");
+    let value = client().versioned::<u64>(key);
+    let task = tokio::spawn(async move { value.overwrite(&number).await });
+    task.await.expect("no panic").expect("the embedded store responds");
 }
 
 /// Returns the number at `key`.
@@ -29,10 +31,9 @@ async fn number(key: &str) -> u64 {
 
 /// As [`put`], in blocking code.
 fn put_blocking(key: &str, number: u64) {
-    blocking_client()
-        .versioned::<u64>(key)
-        .overwrite(&number)
-        .expect("the embedded store responds");
+    let value = blocking_client().versioned::<u64>(key);
+    let thread = std::thread::spawn(move || value.overwrite(&number));
+    thread.join().expect("no panic").expect("the embedded store responds");
 }
 
 /// As [`number`], in blocking code.

@@ -1,4 +1,4 @@
-//! `#[optimistic_retry]` inside of a body that updates the same value, and beside a body that takes long.
+//! `#[optimistic_retry]` inside of a body that updates a value, and other writes in there.
 
 use tairlock::{Client, Error, optimistic_retry};
 
@@ -24,10 +24,11 @@ async fn nested_update_would_deadlock() {
     put("beside", 1).await;
     let nested = outer("nested").await;
     assert!(matches!(nested, Err(Error::WouldDeadlock { .. })), "{nested:?}");
-    // Another value may be updated, and another task may update the same.
+    // Another task may update the same value.
     let (nested, beside) = tokio::join!(outer("beside"), inner("nested"));
-    nested.and(beside).unwrap();
-    assert_eq!((number("nested").await, number("beside").await), (12, 2));
+    assert!(matches!(nested, Err(Error::Config(_))), "{nested:?}");
+    beside.unwrap();
+    assert_eq!((number("nested").await, number("beside").await), (2, 1));
 }
 
 #[test]
@@ -69,3 +70,100 @@ async fn slow_body_does_not_stop_others() {
         added = fast => added.unwrap(),
     }
 }
+
+/// Declares the tests of one driver. `$await` follows each of its calls.
+macro_rules! repeated_writes {
+    ($module:ident, $krate:ident, #[$test:meta], [$($async:tt)?], [$($await:tt)*]) => {
+        mod $module {
+            use $krate::{Client, ConfigError, Error, Values, optimistic_retry};
+
+            fn add_ten(n: &mut i64) -> Result<(), Error> {
+                *n += 10;
+                Ok(())
+            }
+
+            /// Writes `to` in one of five ways.
+            $($async)? fn credit(client: &Client, way: u8) -> Result<(), Error> {
+                let to = client.versioned("to").default(0);
+                match way {
+                    0 => to.update(add_ten)$($await)*,
+                    1 => Values::new((to,)).update(|(it,)| add_ten(it))$($await)*,
+                    2 => to.create(&10)$($await)*.map(drop),
+                    3 => to.overwrite(&10)$($await)*.map(drop),
+                    _ => client.fenced("fenced").set(&10, 1)$($await)*,
+                }
+            }
+
+            #[optimistic_retry(key = "from", default = 50, max_attempts = most, using = client)]
+            $($async)? fn one(
+                #[value] from: &mut i64,
+                client: &Client,
+                way: u8,
+                most: u32,
+            ) -> Result<(), Error> {
+                *from -= 10;
+                client.versioned::<i64>("to").read()$($await)*?;
+                credit(client, way)$($await)*
+            }
+
+            #[optimistic_retry(keys = ["from"], default = 50, using = client)]
+            $($async)? fn several(
+                #[value] from: &mut i64,
+                client: &Client,
+                way: u8,
+            ) -> Result<(), Error> {
+                *from -= 10;
+                credit(client, way)$($await)*
+            }
+
+            #[optimistic_retry]
+            $($async)? fn keyless(client: &Client, way: u8, runs: &mut u32) -> Result<u64, Error> {
+                *runs += 1;
+                credit(client, way)$($await)*?;
+                client.versioned("from").compare_and_set(&40, 1)$($await)*
+            }
+
+            $($async)? fn number(client: &Client, key: &str) -> Option<i64> {
+                client.versioned(key).read()$($await)*.unwrap().map(|it| it.value)
+            }
+
+            #[$test]
+            $($async)? fn write_in_a_body_that_may_run_again_is_refused() {
+                for way in 0..5 {
+                    let client = &Client::in_memory();
+                    let results = [one(client, way, 2)$($await)*, several(client, way)$($await)*];
+                    for error in results.map(Result::unwrap_err) {
+                        let Error::Config(ConfigError::WriteInsideUpdate { key, .. }) = &error
+                        else {
+                            panic!("{error}")
+                        };
+                        assert_eq!(key, if way < 4 { "to" } else { "fenced" });
+                        assert!(error.to_string().contains("together by `keys`"), "{error}");
+                    }
+                    assert_eq!(number(client, "from")$($await)*, None);
+                    assert_eq!(number(client, "to")$($await)*, None);
+
+                    one(client, way, 1)$($await)*.unwrap();
+                    assert_eq!(number(client, "from")$($await)*, Some(40));
+                    assert_eq!(number(client, "to")$($await)*, (way < 4).then_some(10));
+                }
+            }
+
+            #[$test]
+            $($async)? fn conflict_after_a_write_is_not_retried() {
+                for way in 0..5 {
+                    let client = &Client::in_memory();
+                    let mut runs = 0;
+                    let error = keyless(client, way, &mut runs)$($await)*.unwrap_err();
+                    let is_stopped = matches!(error, Error::Config(ConfigError::ConflictAfterWrite));
+                    assert!(is_stopped && error.to_string().contains("that write stays"), "{error}");
+                    assert_eq!(runs, 1);
+                    assert_eq!(number(client, "to")$($await)*, (way < 4).then_some(10));
+                }
+            }
+        }
+    };
+}
+
+repeated_writes!(asynchronous, tairlock, #[tokio::test], [async], [.await]);
+repeated_writes!(blocking, tairlock_sync, #[test], [], []);

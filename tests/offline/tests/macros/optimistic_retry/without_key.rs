@@ -7,15 +7,15 @@ use tairlock::{Error, IsConflict, optimistic_retry};
 use super::{number, put};
 use crate::{LockResult, assert_send, client};
 
-/// Moves one from the number at `from` to the number at `to`. The first `conflicts` runs meet a
+/// Moves one from the number at `key` to the number at `to`. The first `conflicts` runs meet a
 /// conflict.
 #[optimistic_retry]
-async fn move_one(from: &str, to: &str, runs: &mut u32, conflicts: u32) -> LockResult<u64> {
+async fn move_one(key: &str, to: &str, runs: &mut u32, conflicts: u32) -> LockResult<u64> {
     *runs += 1;
-    let (from, to) = (client().versioned::<u64>(from), client().versioned::<u64>(to));
+    let (from, to) = (client().versioned::<u64>(key), client().versioned::<u64>(to));
     let seen = from.read().await?.expect("a number");
     if *runs <= conflicts {
-        from.overwrite(&(seen.value + 10)).await?;
+        put(key, seen.value + 10).await;
     }
     from.compare_and_set(&(seen.value - 1), seen.version).await?;
     let one_more = |n: &mut u64| {
