@@ -9,6 +9,7 @@ pub mod documented;
 pub mod driver;
 pub mod exchange;
 pub mod hosted;
+pub mod jobs;
 pub mod own_server;
 mod process;
 pub mod program;

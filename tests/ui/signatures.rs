@@ -122,7 +122,7 @@ async fn callback(
 }
 
 #[distributed_lock(key = "{id}")]
-#[run_once(key = "o:{id}")]
+#[run_once(key = "o:{id}", keep = "24h")]
 #[optimistic_retry(key = "v:{id}")]
 async fn stacked(#[value] n: &mut u8, Job { id, .. }: Job<String>) -> Output {
     Ok(id)
@@ -138,7 +138,7 @@ async fn finish_borrowed(Job { id, .. }: Job<&str>) -> Output {
     Ok(id)
 }
 
-#[run_once(key = "{id}", on_cancel = finish)]
+#[run_once(key = "{id}", keep = "24h", on_cancel = finish)]
 async fn finish_generic<Body: Send + Unpin>(Job { id, .. }: Job<Body>) -> Output {
     Ok(id)
 }
@@ -281,7 +281,12 @@ impl Service<String> {
         id
     }
 
-    #[run_once(key = "{id}", on_cancel = finish, or_else = { let id = id.clone(); move |_| Err(id) })]
+    #[run_once(
+        key = "{id}",
+        keep = "24h",
+        on_cancel = finish,
+        or_else = { let id = id.clone(); move |_| Err(id) }
+    )]
     async fn own_once(id: String) -> Result<String, String> {
         Ok(id)
     }
@@ -325,7 +330,7 @@ async fn of_integers(Claims { user, .. }: Claims) -> Output {
     Ok(0)
 }
 
-#[run_once(key = "{start}", on_cancel = finish)]
+#[run_once(key = "{start}", keep = "24h", on_cancel = finish)]
 async fn of_a_range(std::ops::Range { start, .. }: std::ops::Range<u8>) -> Output {
     Ok(start)
 }
@@ -346,7 +351,7 @@ async fn with_or_else(Job { id, .. }: Job<String>) -> Output {
     Ok(id)
 }
 
-#[run_once(key = "k")]
+#[run_once(key = "k", keep = "24h")]
 async fn once(Job { id, .. }: Job<String>) -> Output {
     Ok(id)
 }

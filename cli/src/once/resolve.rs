@@ -1,11 +1,10 @@
 //! `tairlock resolve`: stores the result of a run whose outcome is unknown.
 
-use std::{fs, process::ExitCode};
+use std::{fs, process::ExitCode, time::Duration};
 
 use anyhow::{Context as _, bail};
 use serde::{Serialize, de::IgnoredAny};
 use tairlock::{Codec, Expiry, Once};
-use tairlock_core::once::DEFAULT_KEEP;
 
 use super::{explain_other_run, look, report_in_progress, request::Request, settle};
 use crate::{
@@ -25,6 +24,9 @@ struct Record {
     once: Option<OnceSummary>,
 }
 
+/// A `--keep` below this time gets a warning.
+const SHORT_KEEP: Duration = Duration::from_secs(24 * 60 * 60);
+
 /// Replaces an unknown outcome by a result. Any other record is left as it is.
 pub(crate) async fn resolve(
     arguments: &ResolveArguments,
@@ -32,7 +34,7 @@ pub(crate) async fn resolve(
     json: bool,
 ) -> anyhow::Result<ExitCode> {
     let result = result(arguments)?;
-    if let Some(keep) = arguments.keep.filter(|keep| *keep < DEFAULT_KEEP) {
+    if let Some(keep) = arguments.keep.filter(|keep| *keep < SHORT_KEEP) {
         report(&format!(
             "--keep stores the result for {}, after which the work runs again",
             duration(keep)

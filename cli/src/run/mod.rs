@@ -34,9 +34,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::{
     arguments::{RunArguments, TargetArguments},
     exit_code,
-    output::{
-        duration, eprint, eprint_json, is_interactive, key_field, millis, report, shown, with_flags,
-    },
+    output::{eprint, eprint_json, is_interactive, key_field, millis, report, shown, with_flags},
 };
 use acquire::{acquire, connect, report_busy};
 pub(crate) use launcher::launch;
@@ -84,16 +82,11 @@ pub(crate) async fn run(
     target: &TargetArguments,
     json: bool,
 ) -> anyhow::Result<ExitCode> {
+    turn::check_choices(arguments)?;
     processes::check_proc()?;
     let mut signals = Signals::listen()?;
     if getpid().is_init() {
         tokio::spawn(processes::reap_orphans(signal(SignalKind::child())?));
-    }
-    if arguments.has_ttl_above_keep() {
-        report(&format!(
-            "--ttl is the lifetime of the lock, and --once forgets a success after {}; pass --keep to remember it for longer",
-            duration(arguments.keep)
-        ));
     }
     if arguments.once {
         turn::check_key(arguments);

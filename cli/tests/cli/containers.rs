@@ -34,7 +34,7 @@ fn output_in(cli: &Cli, namespaces: &str, script: &str) -> Output {
 
 #[track_caller]
 fn assert_next_call_runs(cli: &Cli) {
-    let next = cli.output(&["run", "job", "--once", "echo", "ran"]);
+    let next = cli.output(&["run", "job", "--once", "--keep=1d", "echo", "ran"]);
     assert_eq!((next.code, &*next.stdout), (Some(0), "ran\n"), "{next:?}");
     assert_eq!(cli.output(&["forget", "job"]).code, Some(0));
 }
@@ -123,7 +123,7 @@ fn stop_signals_of_images_reach_the_command() {
 #[test]
 fn process_group_outside_of_the_namespace_is_kept() {
     let (_server, cli) = server();
-    let script = r#""$0" run job --once -- cut -d ' ' -f 5 /proc/self/stat; exit"#;
+    let script = r#""$0" run job --once --keep=1d -- cut -d ' ' -f 5 /proc/self/stat; exit"#;
     let ended = output_in(&cli, "--map-root-user --pid --kill-child --mount-proc", script);
     assert_eq!((ended.code, &*ended.stdout, &*ended.stderr), (Some(0), "0\n", ""));
 }
@@ -146,7 +146,7 @@ fn unreadable_program_runs_its_command_with_its_input() {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
     let copy = folder.path().join("tairlock");
     let script = format!(
-        "install -m 111 \"$0\" '{0}' && echo input | '{0}' run --once job cat",
+        "install -m 111 \"$0\" '{0}' && echo input | '{0}' run --once --keep=1d job cat",
         copy.display()
     );
     // Root could read it anyway.
@@ -205,7 +205,15 @@ fn watchdog_that_hangs_beyond_the_lease_starts_no_command() {
 fn command_that_never_started_leaves_no_unknown_outcome() {
     let (_server, cli) = server();
     for (program, code) in [("/no/such/program", 127), ("/etc/passwd", 126)] {
-        let ended = cli.output(&["run", "job", "--once", "--unknown-codes", "126,127", program]);
+        let ended = cli.output(&[
+            "run",
+            "job",
+            "--once",
+            "--keep=1d",
+            "--unknown-codes",
+            "126,127",
+            program,
+        ]);
         assert!(ended.code == Some(code) && ended.stderr.contains("cannot run"), "{ended:?}");
         assert_next_call_runs(&cli);
     }
@@ -214,11 +222,12 @@ fn command_that_never_started_leaves_no_unknown_outcome() {
     for (call, errno) in
         [(libc::SYS_sendmsg, libc::EPERM), (libc::SYS_recvmsg, libc::EPERM), (libc::SYS_getppid, 0)]
     {
-        let ended = output_without(&cli, call, errno, &["run", "job", "--once", "echo"]);
+        let ended =
+            output_without(&cli, call, errno, &["run", "job", "--once", "--keep=1d", "echo"]);
         assert_eq!((ended.code, &*ended.stdout), (Some(125), ""), "{ended:?}");
         assert_next_call_runs(&cli);
     }
-    let run = "\"$0\" run job --once echo";
+    let run = "\"$0\" run job --once --keep=1d echo";
     for (namespaces, before, cause) in [
         ("--map-root-user", r#"$(ldd "$0" | grep -o '/[^ ]*/ld[^ ]*')"#, "dynamic loader"),
         ("--map-root-user --mount", "mount -t tmpfs none /proc &&", "/proc is missing"),
@@ -233,9 +242,16 @@ fn command_that_never_started_leaves_no_unknown_outcome() {
 #[test]
 fn command_that_dies_with_its_watchdog_leaves_an_unknown_outcome() {
     let (_server, cli) = server();
-    let ended = cli.output(&["run", "job", "--once", "-c", "kill -KILL $PPID; exec sleep 600"]);
+    let ended = cli.output(&[
+        "run",
+        "job",
+        "--once",
+        "--keep=1d",
+        "-c",
+        "kill -KILL $PPID; exec sleep 600",
+    ]);
     assert!(ended.code == Some(125) && ended.stderr.contains("was killed"), "{ended:?}");
-    assert_eq!(cli.output(&["run", "job", "--once", "true"]).code, Some(122));
+    assert_eq!(cli.output(&["run", "job", "--once", "--keep=1d", "true"]).code, Some(122));
 }
 
 /// Starts the program as process 1. Its lines include those of its standard error.

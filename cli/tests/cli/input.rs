@@ -80,7 +80,6 @@ fn messages_name_flags() {
             "job --confirm 1 --confirm-timeout 11",
             "--confirm-timeout is out of range: 11s; pass 1ms to 10s",
         ),
-        ("week --once --ttl 7d", "forgets a success after 1day; pass --keep"),
         ("job --permits 0", "--permits is 0"),
         ("job --permits 2 --take 3", "--take is out of range: 3"),
         ("job --fence-env A=B", "write the name of a variable"),

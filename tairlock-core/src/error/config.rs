@@ -28,6 +28,12 @@ pub enum ConfigError {
         /// The name of the argument in the placeholder.
         argument: &'static str,
     },
+    /// A run does not say how long its result is stored.
+    #[error(
+        "`keep` is missing, after which the work runs again; let it outlast the last retry, as in \
+         `.keep(Duration::from_secs(30 * 86_400))`, or write `.keep(Expiry::LONGEST)` for ever"
+    )]
+    MissingKeep,
     /// The key of a run contains `%_`, which stands for an empty value, or ends in a single `:`.
     #[error(
         "the key `{key}` has an empty value (`%_`, or a `:` at its end), so all such runs would \

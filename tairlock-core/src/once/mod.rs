@@ -23,7 +23,7 @@ pub use attempt::OnceAttempt;
 pub(crate) use local::{LocalRecord, LocalRecords};
 pub use options::OnceOptions;
 pub use page::UnknownPage;
-pub use record::{DEFAULT_KEEP, OnceRecord, RECORD_SUFFIX};
+pub use record::{OnceRecord, RECORD_SUFFIX};
 pub use rerun::Rerun;
 pub use run::OnceRun;
 pub use status::OnceStatus;

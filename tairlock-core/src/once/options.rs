@@ -4,16 +4,17 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
-use super::{record::DEFAULT_KEEP, rerun::Rerun};
-use crate::Expiry;
+use super::rerun::Rerun;
+use crate::{ConfigError, Expiry};
+
+/// The least time for which the record *begun* is stored.
+const LEAST_BEGUN_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The options of `once` that are not those of its lock.
 #[derive(Clone, Debug, Default)]
 pub struct OnceOptions {
     /// The time for which a result is stored, if the program has set one.
     pub keep: Option<Duration>,
-    /// Whether the program has set the TTL of the lock.
-    pub has_ttl: bool,
     /// Whether a run whose outcome is unknown may be repeated.
     pub reruns: bool,
     /// The age from which such a run may be repeated.
@@ -32,13 +33,18 @@ impl OnceOptions {
         Rerun::new(self.reruns, self.rerun_age)
     }
 
-    pub(crate) fn keep(&self) -> Duration {
-        self.keep.unwrap_or(DEFAULT_KEEP)
+    /// Checks that the program has made the choices that a run needs. No default is right for all
+    /// work, and a wrong one would repeat it.
+    pub(crate) const fn check_choices(&self) -> Result<(), ConfigError> {
+        if self.keep.is_none() {
+            return Err(ConfigError::MissingKeep);
+        }
+        Ok(())
     }
 
-    /// Returns the expiry of the record *done*.
+    /// Returns the expiry of the record *done*. Only a reconciliation may lack `keep`.
     pub(crate) fn done_expiry(&self) -> Expiry {
-        lasting(self.keep())
+        self.keep.map_or(Expiry::Keep, lasting)
     }
 
     /// Returns the expiry of the record *begun*.
@@ -46,9 +52,10 @@ impl OnceOptions {
     /// Its expiry would let the next caller repeat the work, so it has one only if that is allowed.
     /// Even then it outlasts a short `keep`, or it could expire during the body.
     pub(crate) fn begun_expiry(&self) -> Expiry {
+        let usual = self.keep.unwrap_or_default().max(LEAST_BEGUN_LIFETIME);
         match self.rerun() {
             Rerun::Never => Expiry::Persist,
-            rerun => lasting(rerun.begun_lifetime(self.keep().max(DEFAULT_KEEP))),
+            rerun => lasting(rerun.begun_lifetime(usual)),
         }
     }
 }

@@ -1,15 +1,12 @@
 //! [`OnceRecord`]: the stored state of work under `once`.
 
-use std::{fmt, time::Duration};
+use std::fmt;
 
 use super::run::OnceRun;
 use crate::{Codec, value::Length};
 
 /// The end of a record's key, behind the key of its lock.
 pub const RECORD_SUFFIX: &[u8] = b":tairlock:once";
-
-/// The default time for which a result is stored: 24 h.
-pub const DEFAULT_KEEP: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The record of one run: the line `begun ID` or `done ID` with the words of its [`OnceRun`], and then the bytes of the result.
 #[derive(Clone, Eq)]

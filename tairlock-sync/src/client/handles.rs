@@ -82,7 +82,7 @@ impl Client {
     ///
     /// # fn main() -> Result<(), tairlock_sync::Error> {
     /// # let client = tairlock_sync::Client::in_memory();
-    /// // The same job as `#[run_once(key = "invoice:{order}")]`.
+    /// // The same job as `#[run_once]` with `key = "invoice:{order}"`.
     /// let order = "eu:7";
     /// let invoice = client.once::<u32>(KeyBuilder::new().literal("invoice:").value(order));
     /// assert!(matches!(invoice.status()?, tairlock_sync::OnceStatus::Missing));

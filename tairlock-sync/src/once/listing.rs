@@ -69,7 +69,7 @@ impl Client {
     /// use tairlock_sync::{KeyBuilder, run_once};
     ///
     /// # fn overwrite_file(_: &str) -> anyhow::Result<()> { Ok(()) }
-    /// #[run_once(key = "export:{name}", rerun_unknown = true, attempt = attempt)]
+    /// #[run_once(key = "export:{name}", keep = "7d", rerun_unknown = true, attempt = attempt)]
     /// fn export(name: &str) -> anyhow::Result<()> {
     ///     attempt.mark_unknown(); // After an error, the next sweep finds the export.
     ///     overwrite_file(name) // This is safe to repeat.

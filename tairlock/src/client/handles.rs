@@ -81,7 +81,7 @@ impl Client {
     ///
     /// # #[tokio::main] async fn main() -> Result<(), tairlock::Error> {
     /// # let client = tairlock::Client::in_memory();
-    /// // The same job as `#[run_once(key = "invoice:{order}")]`.
+    /// // The same job as `#[run_once]` with `key = "invoice:{order}"`.
     /// let order = "eu:7";
     /// let invoice = client.once::<u32>(KeyBuilder::new().literal("invoice:").value(order));
     /// assert!(matches!(invoice.status().await?, tairlock::OnceStatus::Missing));

@@ -72,7 +72,7 @@ impl Client {
     /// use tairlock::{KeyBuilder, run_once};
     ///
     /// # async fn overwrite_file(_: &str) -> anyhow::Result<()> { Ok(()) }
-    /// #[run_once(key = "export:{name}", rerun_unknown = true, attempt = attempt)]
+    /// #[run_once(key = "export:{name}", keep = "7d", rerun_unknown = true, attempt = attempt)]
     /// async fn export(name: &str) -> anyhow::Result<()> {
     ///     attempt.mark_unknown(); // After an error, the next sweep finds the export.
     ///     overwrite_file(name).await // This is safe to repeat.

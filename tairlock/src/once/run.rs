@@ -40,7 +40,8 @@ impl<T> Once<T> {
     /// - [`Error::Lost`]: the lease was lost, before the body or while another run began. The body may have run.
     /// - [`Error::FingerprintMismatch`]: the key was used with another [`fingerprint`](Self::fingerprint).
     /// - [`Error::OtherWork`]: the key was used with another [`name`](Self::name).
-    /// - [`Error::Config`]: a value in the key [is empty](crate::ConfigError::EmptyValueInKey).
+    /// - [`Error::Config`]: [`keep`](Self::keep) is missing, or a value in the key
+    ///   [is empty](crate::ConfigError::EmptyValueInKey). Nothing was sent.
     /// - The other errors of [`Lock::acquire`] and of [`Versioned::read`](crate::Versioned::read). The body has not run.
     ///
     /// # Cancel safety

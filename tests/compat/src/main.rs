@@ -17,6 +17,9 @@ use tower::{Layer as _, ServiceExt as _, service_fn};
 /// Longer than a test: no TTL and no timeout ends because the machine is busy.
 const LONG: Duration = Duration::from_secs(120);
 
+/// The time for which the result of a run is stored.
+const KEEP: Duration = Duration::from_secs(24 * 60 * 60);
+
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let arguments: Vec<String> = env::args().skip(1).collect();
@@ -159,7 +162,7 @@ async fn once(once: Once<String>, result: &str) -> Result<String> {
             _ => Ok(result.to_owned()),
         }
     };
-    match once.try_run(work).await.map_err(anyhow::Error::downcast::<Error>) {
+    match once.keep(KEEP).try_run(work).await.map_err(anyhow::Error::downcast::<Error>) {
         Ok(result) => Ok(result.unwrap_or_else(|| "running".to_owned())),
         Err(Ok(Error::OutcomeUnknown { .. })) => Ok("unknown".to_owned()),
         Err(Ok(Error::FingerprintMismatch { .. })) => Ok("mismatch".to_owned()),
@@ -224,7 +227,7 @@ async fn turn(
     let outcome = match kind {
         "transfer" => return transfer(client, key, 1).await,
         "once" => {
-            let job = client.once(format!("{key}:{number}")).ttl(LONG).wait(LONG);
+            let job = client.once(format!("{key}:{number}")).keep(KEEP).ttl(LONG).wait(LONG);
             let work =
                 |_| async move { anyhow::Ok(witness.rpush(format!("log:{key}"), number).await?) };
             ensure!(job.run(work).await? == usize::try_from(number)? + 1, "another result");

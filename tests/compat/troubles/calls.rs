@@ -66,7 +66,8 @@ async fn call(client: &Client, work: Work, number: u32, wait: Duration) -> Resul
             ensure!(counts == (1, 1), "the values were {counts:?}");
         }
         Work::Run => {
-            let (run, wallet) = (client.once(&own).wait(wait), value(&format!("{own}:wallet")));
+            let run = client.once(&own).keep(Duration::from_secs(24 * 60 * 60)).wait(wait);
+            let wallet = value(&format!("{own}:wallet"));
             let balance = done!(run.run(|_| body!({
                 done!(sleep(ms(500)));
                 done!(wallet.update(add))

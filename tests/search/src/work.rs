@@ -161,6 +161,7 @@ impl Instance<'_> {
             Ok(())
         };
         let once = self.scenario.with_ttl(self.client.once(order), Once::ttl);
+        let once = once.keep(std::time::Duration::from_secs(24 * 60 * 60));
         once.wait(self.scenario.wait).run(charge).await
     }
 

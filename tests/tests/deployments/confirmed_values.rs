@@ -13,7 +13,8 @@ use std::{
 use tairlock_core::key::slot::slot;
 use tairlock_sync::{BackendErrorKind, Client, Confirm, Error, Values};
 use tairlock_tests::{
-    HANG_TIMEOUT, Server, binaries::Binary, deployment::Cluster, real_time::wait_until,
+    HANG_TIMEOUT, Server, binaries::Binary, deployment::Cluster, jobs::Jobs as _,
+    real_time::wait_until,
 };
 
 /// While the slot moves, the barrier is redirected to a node that does not have the value yet.
@@ -94,7 +95,7 @@ fn resharding_completes_under_confirmed_updates() {
             wallet.update(|balance| Ok::<_, Error>(*balance))
         };
         for order in (1..).take_while(|_| is_open()) {
-            let run = client.once(format!("order:{customer}:{order}"));
+            let run = client.job(format!("order:{customer}:{order}"));
             let balance = match customer % 2 {
                 0 => credit_and_look(),
                 _ => run.ttl(HANG_TIMEOUT * 3).wait(HANG_TIMEOUT).run(|_| credit_and_look()),

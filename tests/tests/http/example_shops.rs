@@ -6,7 +6,8 @@ use redis::Commands as _;
 use serde_json::Value;
 use tairlock::{Client, Once, OnceStatus};
 use tairlock_tests::{
-    HANG_TIMEOUT, Server, deployment::Replicated, program::Program, real_time::wait_until,
+    HANG_TIMEOUT, Server, deployment::Replicated, jobs::Jobs as _, program::Program,
+    real_time::wait_until,
 };
 use tempfile::NamedTempFile;
 
@@ -113,7 +114,7 @@ impl Ledger {
     }
 
     pub(crate) fn payment(&self, order: u64) -> Once<Value> {
-        self.0.once(format!("charge:{order}:mug")).wait(HANG_TIMEOUT)
+        self.0.job(format!("charge:{order}:mug")).wait(HANG_TIMEOUT)
     }
 
     /// Waits until the order's payment has a record.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tairlock::{BackendErrorKind, Client, Confirm, Error, testing::TestStore};
-use tairlock_tests::Server;
+use tairlock_tests::{Server, jobs::Jobs as _};
 use tairlock_tower::{
     Idempotency, Problem, Rejection,
     idempotency::{Admission, Completion, Fingerprint, OnIncomplete},
@@ -31,17 +31,17 @@ fn result_is_stored_after_its_call_and_its_runtime_have_ended() {
         Ok::<_, Error>(7)
     };
     let assert_stored_later = |key| {
-        let once = blocking.once(key).wait(LONG);
+        let once = blocking.job(key).wait(LONG);
         assert!(matches!(once.status(), Ok(tairlock::OnceStatus::Running { .. })));
         command(&server, &["CONFIG", "SET", "maxmemory", "0"]);
         assert_eq!(once.run(|_| Ok::<_, Error>(8)).expect(key), 7);
     };
-    assert_eq!(blocking.once("blocking").ttl(LONG).run(|_| fill_server()).expect("it runs"), 7);
+    assert_eq!(blocking.job("blocking").ttl(LONG).run(|_| fill_server()).expect("it runs"), 7);
     assert_stored_later("blocking");
 
     let ran = tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
         let client = Client::builder().url(server.url()).connect_timeout(LONG).build().await?;
-        client.once("async").ttl(LONG).run(|_| async { fill_server() }).await
+        client.job("async").ttl(LONG).run(|_| async { fill_server() }).await
     });
     assert_eq!(ran.expect("it runs"), 7);
     assert_stored_later("async");
@@ -50,7 +50,7 @@ fn result_is_stored_after_its_call_and_its_runtime_have_ended() {
 #[test]
 fn lasting_string_at_the_key_is_an_error_and_no_skip() {
     let server = start_server();
-    let once = blocking_client(&server).once("order");
+    let once = blocking_client(&server).job("order");
     command(&server, &["SET", "order", "cached"]);
     let error = once.try_run(|_| Ok::<_, Error>(7)).expect_err("it would never run");
     assert_eq!(error.backend_error().map(|it| it.kind()), Some(BackendErrorKind::WrongType));
@@ -81,7 +81,7 @@ async fn confirmed_request_begins_only_with_a_record_that_survives_a_failover() 
 
 #[tokio::test]
 async fn other_fingerprint_under_once_is_the_clients_mistake() {
-    let once = Client::in_memory().once("k");
+    let once = Client::in_memory().job("k");
     let pay =
         async |cents| once.clone().fingerprint(cents).run(|_| async { Ok::<_, Error>(()) }).await;
     pay("30").await.expect("it runs");

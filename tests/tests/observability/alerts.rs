@@ -12,7 +12,7 @@ use tairlock::{
     Client, Confirm, Error, LockGuard, LossReason, OnceAttempt, Operation,
     testing::{Fault, TestStore},
 };
-use tairlock_tests::binaries::Binary;
+use tairlock_tests::{binaries::Binary, jobs::Jobs as _};
 
 use crate::{recorder, scrape};
 
@@ -65,7 +65,7 @@ impl Instance {
             attempt.mark_unknown();
             if times_out { Err(Error::NoDefaultClient) } else { self.restock().await }
         };
-        self.client.once(key).name(self.name).run(body).await
+        self.client.job(key).name(self.name).run(body).await
     }
 
     async fn restock(&self) -> Result<(), Error> {

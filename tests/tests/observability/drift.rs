@@ -4,6 +4,7 @@ use tairlock_sync::{Client, ClientBuilder, Confirm, Error};
 use tairlock_tests::{
     HANG_TIMEOUT, Server,
     deployment::{Cluster, Sentinels, await_acks},
+    jobs::Jobs as _,
     proxy::Profile,
     real_time::wait_until,
     tair_instance::{Architecture, TairInstance},
@@ -53,7 +54,7 @@ fn server_that_cannot_confirm_is_logged_once_for_each_client() {
             let value = client.versioned::<u32>(format!("{{{key}}}:value")).timeout(HANG_TIMEOUT);
             value.overwrite(&1).expect("a write");
         }
-        let once = client.once(format!("{{{key}}}:run")).wait(HANG_TIMEOUT);
+        let once = client.job(format!("{{{key}}}:run")).wait(HANG_TIMEOUT);
         assert_eq!(once.run(|_| Ok::<_, Error>(1)).expect("a result"), 1);
         assert_eq!(warnings() - before, expected, "{key}");
     }

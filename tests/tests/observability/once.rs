@@ -12,11 +12,12 @@ use crate::{
     recorder,
     scrape::{self, count},
 };
+use tairlock_tests::jobs::Jobs as _;
 
 #[tokio::test]
 async fn runs_and_replays_are_counted() {
     recorder::listen();
-    let once = TestStore::new().client().once("k").name("payout").rerun_unknown(true);
+    let once = TestStore::new().client().job("k").name("payout").rerun_unknown(true);
     for outcome in ["undone", "unknown", "done", "replayed"] {
         let counted = || count("tairlock_runs_total", "payout", &[("outcome", outcome)]);
         let before = counted();
@@ -46,7 +47,7 @@ fn ends(name: &str) -> String {
 async fn call_that_never_reaches_its_body_is_counted_once() {
     recorder::listen();
     let store = TestStore::new();
-    let once = |key: &str| store.client().once::<()>(key).name("refund").fingerprint("30");
+    let once = |key: &str| store.client().job::<()>(key).name("refund").fingerprint("30");
     let fail = async |once: Once<()>| {
         let ran = once.run(|attempt| async move {
             attempt.mark_unknown();

@@ -15,6 +15,7 @@ use metrics::{
     SharedString, Unit,
 };
 use tairlock::{Error, Operation, distributed_lock, testing::Fault};
+use tairlock_tests::jobs::Jobs as _;
 use tracing::{Event, Metadata, Subscriber, span, subscriber::Interest};
 use tracing_core::span::Current;
 
@@ -205,7 +206,7 @@ fn async_calls_end_as_usual() {
         let panic = AssertUnwindSafe(value.update(bug)).catch_unwind().await.unwrap_err();
         assert_eq!(panic.downcast_ref(), Some(&"a bug"));
 
-        let once = client.once::<u8>("job");
+        let once = client.job::<u8>("job");
         let unrecorded = once.run(async |_| {
             store.inject(Fault::outage().during(Operation::Write));
             Ok::<_, Error>(7)
@@ -237,7 +238,7 @@ fn blocking_calls_end_as_usual() {
         let value = client.versioned::<u64>("stock").default(0);
         let panic = catch_unwind(AssertUnwindSafe(|| value.update(bug))).unwrap_err();
         assert_eq!(panic.downcast_ref(), Some(&"a bug"));
-        assert_eq!(client.once("job").run(|_| Ok::<_, Error>(7)).unwrap(), 7);
+        assert_eq!(client.job("job").run(|_| Ok::<_, Error>(7)).unwrap(), 7);
         assert_eq!(job(&client).unwrap(), Some(7));
     });
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tairlock_sync::{BackendErrorKind, Client, Confirm, Error, Expiry, Values, Versioned};
-use tairlock_tests::{HANG_TIMEOUT, Server, deployment::Replicated};
+use tairlock_tests::{HANG_TIMEOUT, Server, deployment::Replicated, jobs::Jobs as _};
 
 use crate::recorder;
 
@@ -71,7 +71,7 @@ fn user_without_the_barrier_keeps_working_inside_a_run() {
     let wallet = client.versioned::<i64>("order:wallet").default(0).timeout(HANG_TIMEOUT);
     let look = |n: &mut i64| Ok::<_, Error>(*n);
 
-    let seen = client.once("order:1").ttl(Duration::from_secs(3_600)).run(|_| {
+    let seen = client.job("order:1").ttl(Duration::from_secs(3_600)).run(|_| {
         wallet.update(add_one)?;
         Ok::<_, Error>([wallet.update(look)?, Values::new(&wallet).update(look)?])
     });
@@ -89,7 +89,7 @@ fn user_without_the_barrier_keeps_working_inside_a_run() {
 
     // An undo that finds no record writes nothing, so only a barrier could confirm it.
     allow(&["resetkeys", "~order:*", "~tairlock:probe:*"]);
-    let declined = client.once::<i64>("order:2").ttl(Duration::from_secs(3_600)).run(|_| {
+    let declined = client.job::<i64>("order:2").ttl(Duration::from_secs(3_600)).run(|_| {
         let removed = redis::cmd("DEL")
             .arg("order:2:tairlock:once")
             .query::<u32>(&mut servers.primary().cli());

@@ -13,7 +13,7 @@ use redis::Commands as _;
 use smol::stream::StreamExt as _;
 use tairlock::{Client, Error, Leadership, Lease, OnceStatus, Values, distributed_lock};
 use tairlock_sync::__private::Start;
-use tairlock_tests::{HANG_TIMEOUT, Server, real_time::await_renewal};
+use tairlock_tests::{HANG_TIMEOUT, Server, jobs::Jobs as _, real_time::await_renewal};
 
 use crate::own_process;
 
@@ -121,7 +121,7 @@ fn inherited_client_and_guards_leave_the_parents_locks() {
         let _held = on_tokio(client.lock("a").ttl(LONG).acquire()).expect("a lock");
         let guards = ["b", "c"].map(|key| blocking.lock(key).ttl(LONG).acquire().expect("a lock"));
         let guards = Cell::new(Some(guards));
-        let once = blocking.once::<u8>("d").ttl(LONG);
+        let once = blocking.job::<u8>("d").ttl(LONG);
         let lock = blocking.lock("d").ttl(LONG);
         let Ok(Start::Begun(run)) = once.start(&lock) else { panic!("the work is new") };
         let run = Cell::new(Some(run));

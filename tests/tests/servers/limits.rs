@@ -3,6 +3,7 @@
 use std::{fmt::Debug, iter};
 
 use tairlock::{ConfigError, Error};
+use tairlock_tests::jobs::Jobs as _;
 
 #[track_caller]
 fn assert_over<T: Debug>(result: Result<T, Error>, text: &str) {
@@ -56,7 +57,7 @@ fn longest_key_of_once_and_largest_semaphore_work() {
     let client = builder.connect_timeout(timeout).response_timeout(timeout).build();
     let client = client.expect("a client");
 
-    let run = |len| client.once("k".repeat(len)).run(|_| Ok::<_, Error>(7_u8));
+    let run = |len| client.job("k".repeat(len)).run(|_| Ok::<_, Error>(7_u8));
     assert_eq!(run(65_522).expect("the key fits"), 7);
     let refused = run(65_523);
     assert!(matches!(refused, Err(Error::Config(ConfigError::KeyTooLong { .. }))), "{refused:?}");

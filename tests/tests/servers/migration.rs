@@ -101,7 +101,7 @@ fn old_marker_and_new_record_do_the_work_once() -> anyhow::Result<()> {
         Ok(())
     }
 
-    #[run_once(key = "mail:{id}", using = client, attempt = attempt)]
+    #[run_once(key = "mail:{id}", keep = "24h", using = client, attempt = attempt)]
     fn new(client: &Client, redis: &mut Connection, id: u8) -> anyhow::Result<()> {
         attempt.mark_unknown();
         old(redis, id)

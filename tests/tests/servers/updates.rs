@@ -12,8 +12,8 @@ use std::{
 
 use tairlock::Error;
 use tairlock_tests::{
-    HANG_TIMEOUT, Proxy, Server, program::Program, proxy::Fault, real_time::wait_until,
-    server::Builder, targets::tair,
+    HANG_TIMEOUT, Proxy, Server, jobs::Jobs as _, program::Program, proxy::Fault,
+    real_time::wait_until, server::Builder, targets::tair,
 };
 
 /// Both formats of values.
@@ -417,7 +417,7 @@ async fn thousand_callers_of_a_cold_key_compute_it_once() {
         let client = tairlock::Client::builder().url(server.url()).response_timeout(HANG_TIMEOUT);
         // The callers of the earlier clients keep the runtime busy.
         let client = client.connect_timeout(HANG_TIMEOUT);
-        let once = client.build().await.expect("a client").once("report").wait(HANG_TIMEOUT);
+        let once = client.build().await.expect("a client").job("report").wait(HANG_TIMEOUT);
         for _ in 0..250 {
             let (once, runs) = (once.clone(), Arc::clone(&runs));
             tasks.spawn(async move {
@@ -441,7 +441,7 @@ fn waiter_for_a_result_has_released_the_lock_when_it_returns() {
     };
     let (worker, waiter) = (connect(server.url()), connect(proxy.url()));
     proxy.delay(Duration::from_millis(30));
-    let (work, latecomer) = (worker.once::<u32>("k"), waiter.once::<u32>("k").wait(HANG_TIMEOUT));
+    let (work, latecomer) = (worker.job::<u32>("k"), waiter.job::<u32>("k").wait(HANG_TIMEOUT));
     let mut waiting = None;
     let first = work.run(|_| async {
         let wait = async move { latecomer.run(|_| async { Ok::<_, Error>(2) }).await };

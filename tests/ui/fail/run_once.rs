@@ -15,24 +15,24 @@ async fn bad_values() -> Result<(), Error> {
     Ok(())
 }
 
-#[run_once(key = "k", attempt = id)]
+#[run_once(key = "k", attempt = id, keep = "24h")]
 async fn name_of_an_argument(id: u64) -> Result<u64, Error> {
     Ok(id)
 }
 
-#[run_once(key = "a")]
-#[run_once(key = "b")]
+#[run_once(key = "a", keep = "24h")]
+#[run_once(key = "b", keep = "24h")]
 async fn twice() -> Result<(), Error> {
     Ok(())
 }
 
 #[optimistic_retry]
-#[run_once(key = "k")]
+#[run_once(key = "k", keep = "24h")]
 async fn below_a_retry() -> Result<(), Error> {
     Ok(())
 }
 
-#[run_once(key = "k", rerun_unknown_after = -1)]
+#[run_once(key = "k", rerun_unknown_after = -1, keep = "24h")]
 async fn negative_age() -> Result<(), Error> {
     Ok(())
 }

@@ -17,6 +17,7 @@ use tairlock_sync::{
 use tairlock_tests::{
     HANG_TIMEOUT, Server,
     deployment::{Cluster, Replicated},
+    jobs::Jobs as _,
     real_time::wait_until,
 };
 
@@ -181,7 +182,7 @@ fn records_of_once() {
     let server = redis();
     let client = client(&server);
     let record = || raw::<String>(&server, &["HGET", "new:tairlock:once", "value"]);
-    let ran = client.once("new").run(|_| {
+    let ran = client.job("new").run(|_| {
         assert_eq!(keys(&server), ["new", "new:tairlock:once"]);
         assert_shape(
             &record(),
@@ -197,7 +198,7 @@ fn records_of_once() {
 
     let run = |record| {
         raw::<()>(&server, &["HSET", "old:tairlock:once", "value", record, "version", "9"]);
-        client.once::<u8>("old").run(|_| Ok::<_, tairlock_sync::Error>(0))
+        client.job::<u8>("old").run(|_| Ok::<_, tairlock_sync::Error>(0))
     };
     assert_eq!(run("done 00000000000000ff\n41").expect("stored"), 41);
     let begun = run("begun 00000000000000ff\n");
@@ -210,7 +211,7 @@ fn described_records_of_once() {
     const SHA256: &str = "37498d2e36653e67c935034c0ba30126377a8076601f21846701b20be7a41fbf";
     let server = redis();
     let client = client(&server);
-    let charge = |key: &str, amount| client.once::<u8>(key).name("pay é").fingerprint(amount);
+    let charge = |key: &str, amount| client.job::<u8>(key).name("pay é").fingerprint(amount);
     let store = |record: &str| {
         raw::<()>(&server, &["HSET", "old:tairlock:once", "value", record, "version", "9"]);
     };

@@ -7,6 +7,8 @@
 
 mod body;
 mod features;
+#[path = "../../../src/jobs.rs"]
+mod jobs;
 mod outcome;
 mod page;
 mod scenarios;

@@ -10,6 +10,8 @@ mod drop_order;
 mod future_aliases;
 mod hold_limits;
 mod hygiene;
+#[path = "../../../src/jobs.rs"]
+mod jobs;
 mod keys;
 mod multi_lock;
 mod optimistic_retry;

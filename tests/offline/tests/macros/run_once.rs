@@ -7,7 +7,7 @@ use std::{
 
 use tairlock::{Client, ConfigError, Error, distributed_lock, optimistic_retry, run_once};
 
-use crate::{LockResult, assert_send, blocking_client, client};
+use crate::{LockResult, assert_send, blocking_client, client, jobs::Jobs as _};
 
 struct Shop {
     client: Client,
@@ -42,7 +42,13 @@ async fn method_runs_until_it_succeeds_or_its_outcome_is_unknown() {
 
 #[test]
 fn blocking_function_is_skipped_while_busy_and_reruns_after_a_panic() {
-    #[run_once(key = "once:tick", on_busy = skip, rerun_unknown = true, using = blocking_client())]
+    #[run_once(
+        key = "once:tick",
+        keep = "24h",
+        on_busy = skip,
+        rerun_unknown = true,
+        using = blocking_client()
+    )]
     fn tick(number: u32) -> LockResult<Option<u32>> {
         assert!(number > 0, "on purpose");
         Ok(Some(number))
@@ -56,13 +62,13 @@ fn blocking_function_is_skipped_while_busy_and_reruns_after_a_panic() {
 
 #[tokio::test]
 async fn update_and_lock_below_it_run_once() {
-    #[run_once(key = "once:deposit:{id}", using = client())]
+    #[run_once(key = "once:deposit:{id}", keep = "24h", using = client())]
     #[optimistic_retry(key = "once:balance", default = 0, using = client())]
     async fn deposit(#[value] balance: &mut u32, id: u32) -> LockResult<u32> {
         *balance += id;
         Ok(*balance)
     }
-    #[run_once(key = "once:report", codec = text, using = client())]
+    #[run_once(key = "once:report", keep = "24h", codec = text, using = client())]
     #[distributed_lock(key = "once:printer", using = client())]
     async fn report(text: &str) -> LockResult<String> {
         Ok(text.to_owned())
@@ -77,7 +83,7 @@ async fn update_and_lock_below_it_run_once() {
 async fn nested_call_and_bad_options_fail_at_once() {
     #[run_once(key = key, keep = keep, wait = "1h", using = client())]
     async fn nested(key: &str, keep: Duration) -> LockResult {
-        client().once(key).run(|_| async { unreachable!("its lock is held") }).await
+        client().job(key).run(|_| async { unreachable!("its lock is held") }).await
     }
     let hour = Duration::from_secs(3_600);
     assert!(matches!(nested("once:nested", hour).await, Err(Error::WouldDeadlock { .. })));
@@ -94,7 +100,7 @@ async fn method_of_an_async_trait_runs_once() {
     }
     #[async_trait::async_trait]
     impl Mailer for Client {
-        #[run_once(key = "mail", using = self)]
+        #[run_once(key = "mail", keep = "24h", using = self)]
         async fn send(&self, text: &str) -> LockResult<usize> {
             Ok(text.len())
         }

@@ -5,11 +5,11 @@ use tairlock::{
     testing::{Fault, TestStore},
 };
 
-use crate::{DECLINED, Outcome, RECORD, assert_unknown, ms, next_caller, secs};
+use crate::{DECLINED, Outcome, RECORD, assert_unknown, jobs::Jobs as _, ms, next_caller, secs};
 
 /// Runs a body that returns `result`, and whose end meets `fault`.
 async fn end_with(store: &TestStore, result: Outcome, fault: Fault) {
-    let once = store.client().once("k").fingerprint("first card");
+    let once = store.client().job("k").fingerprint("first card");
     let ran = store.run(once.run(|_| async {
         store.inject(fault);
         result.clone()
@@ -67,7 +67,7 @@ async fn other_fingerprint_waits_for_a_pending_end() {
         end_with(&store, result, Fault::outage().on(RECORD)).await;
         store.advance(secs(1)).await;
         store.heal();
-        let once = store.client().once("k").fingerprint("second card");
+        let once = store.client().job("k").fingerprint("second card");
         match store.run(once.run(|_| async { Outcome::Ok(8) })).await {
             Err(tairlock::Error::FingerprintMismatch { .. }) => assert_eq!(next, None),
             ran => assert_eq!(next, Some(ran.unwrap())),
@@ -86,7 +86,7 @@ async fn unconfirmed_end_is_written_again_for_a_minute() {
     ] {
         let store = TestStore::new();
         store.replicate();
-        let once = store.client().once("k").confirm(Confirm::replicas(1));
+        let once = store.client().job("k").confirm(Confirm::replicas(1));
         _ = store
             .run(once.run(|_| async {
                 store.set_replicas(0);
@@ -108,7 +108,7 @@ async fn unconfirmed_end_is_written_again_for_a_minute() {
 async fn unconfirmed_end_restores_no_forgotten_result() {
     let store = TestStore::new();
     store.replicate();
-    let once = store.client().once("k").confirm(Confirm::replicas(1));
+    let once = store.client().job("k").confirm(Confirm::replicas(1));
     let body = async |_| {
         store.set_replicas(0);
         Outcome::Ok(7)
@@ -138,7 +138,7 @@ async fn end_large(
 }
 
 fn large(store: &TestStore) -> Once<Vec<u8>> {
-    store.client().once_with("k", Codec::BYTES)
+    store.client().once_with("k", Codec::BYTES).keep(secs(86_400))
 }
 
 async fn is_done(store: &TestStore) -> bool {

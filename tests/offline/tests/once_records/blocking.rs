@@ -11,10 +11,10 @@ use tairlock_sync::{
     testing::{Fault, TestStore},
 };
 
-use crate::{Outcome, Runs, assert_unknown, ms, secs};
+use crate::{Outcome, Runs, assert_unknown, jobs::Jobs as _, ms, secs};
 
 fn next_caller(store: &TestStore) -> Outcome {
-    store.machine("next").once("k").run(|_| Ok(99))
+    store.machine("next").job("k").run(|_| Ok(99))
 }
 
 #[test]
@@ -24,7 +24,7 @@ fn end_during_an_outage_is_recorded_when_the_server_is_back() {
         store.inject(Fault::outage());
         Outcome::Ok(7)
     };
-    assert_eq!(store.run(|| store.client().once("k").run(body)).unwrap(), 7);
+    assert_eq!(store.run(|| store.client().job("k").run(body)).unwrap(), 7);
     store.advance(secs(20));
     store.heal();
     store.advance(ms(250));
@@ -39,18 +39,18 @@ fn rerun_that_a_late_result_overtakes_returns_it() {
         store.inject(Fault::outage());
         Outcome::Ok(7)
     };
-    assert_eq!(store.run(|| store.client().once("k").run(body)).unwrap(), 7);
+    assert_eq!(store.run(|| store.client().job("k").run(body)).unwrap(), 7);
     store.lose("k", LossReason::KeyMissing);
     store.heal();
     store.inject(Fault::slow(ms(500)).from_machine("b").during(Operation::Read).after(1));
-    let rerun = store.machine("b").once("k").rerun_unknown(true);
+    let rerun = store.machine("b").job("k").rerun_unknown(true);
     let outcome: Outcome = store.run(|| rerun.run(|_| panic!("it runs twice")));
     assert_eq!(outcome.unwrap(), 7);
 }
 
 #[test]
 fn unknown_outcome_is_not_skipped() {
-    #[run_once(key = "k", on_busy = skip, using = client)]
+    #[run_once(key = "k", keep = "24h", on_busy = skip, using = client)]
     fn pay(client: &Client) -> Outcome<Option<u32>> {
         panic!("the process dies")
     }
@@ -58,14 +58,14 @@ fn unknown_outcome_is_not_skipped() {
     let client = store.client();
     assert!(panic::catch_unwind(AssertUnwindSafe(|| pay(&client))).is_err());
     assert_unknown(pay(&client));
-    assert_unknown(client.once("k").try_run(|_| Outcome::Ok(7)));
+    assert_unknown(client.job("k").try_run(|_| Outcome::Ok(7)));
 }
 
 #[test]
 fn confirmed_result_is_stored_after_close_and_survives_a_failover() {
     let store = TestStore::new();
     store.replicate();
-    let once = store.client().once("k").confirm(Confirm::replicas(1));
+    let once = store.client().job("k").confirm(Confirm::replicas(1));
     let body = |_| {
         assert!(!store.client().close());
         Outcome::Ok(7)
@@ -78,7 +78,7 @@ fn confirmed_result_is_stored_after_close_and_survives_a_failover() {
 #[test]
 #[expect(deprecated, reason = "the forms that name no run keep working")]
 fn skipped_body_runs_later_and_its_partial_work_is_resolved() {
-    #[run_once(key = "k", fingerprint = "{cents}", using = client)]
+    #[run_once(key = "k", keep = "24h", fingerprint = "{cents}", using = client)]
     #[distributed_lock(key = "account", on_busy = skip, using = client)]
     fn pay(client: &Client, cents: u32) -> Outcome<Option<u32>> {
         client.versioned("debit").create(&cents)?;
@@ -90,7 +90,7 @@ fn skipped_body_runs_later_and_its_partial_work_is_resolved() {
     drop(account);
     assert!(pay(&client, 30).unwrap_err().is_busy());
     assert_unknown(pay(&client, 30));
-    let once = client.once::<u32>("k");
+    let once = client.job::<u32>("k");
     assert!(
         matches!(once.status(), Ok(OnceStatus::Unknown { run, .. }) if run.name() == Some("pay"))
     );
@@ -101,7 +101,7 @@ fn skipped_body_runs_later_and_its_partial_work_is_resolved() {
 #[test]
 fn waiter_gets_the_result_without_another_read() {
     let (store, runs, begun) = (TestStore::new(), Runs::default(), Barrier::new(2));
-    let once = store.client().once("k");
+    let once = store.client().job("k");
     thread::scope(|scope| {
         let waiter = scope.spawn(|| {
             begun.wait();
@@ -121,7 +121,7 @@ fn waiter_gets_the_result_without_another_read() {
 #[test]
 fn failure_before_a_commit_is_unknown_and_its_run_is_settled_by_name() {
     let store = TestStore::new();
-    let (client, once) = (store.client(), store.client().once::<u32>("k"));
+    let (client, once) = (store.client(), store.client().job::<u32>("k"));
     let body = |_| {
         let reserved = client.versioned::<u32>("sold out").update(|left| Outcome::Ok(*left));
         client.versioned("balance").overwrite(&-30).and(reserved)

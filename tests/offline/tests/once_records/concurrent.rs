@@ -6,7 +6,7 @@ use tairlock::{
     testing::{Fault, TestStore},
 };
 
-use crate::{DECLINED, Outcome, assert_unknown, ms, next_caller, secs};
+use crate::{DECLINED, Outcome, assert_unknown, jobs::Jobs as _, ms, next_caller, secs};
 
 /// The ways to write a value.
 const WRITES: usize = 4;
@@ -34,7 +34,7 @@ async fn fail(fault: Fault, body: impl AsyncFnOnce(&Client) -> Outcome<()>) -> T
     let store = TestStore::new();
     store.inject(fault.on("balance"));
     store.inject(Fault::slow(ms(10)).on("sold out").always());
-    let (client, once) = (store.client(), store.client().once("k"));
+    let (client, once) = (store.client(), store.client().job("k"));
     store.run(once.run(|_| body(&client))).await.expect_err("the body fails");
     store.heal();
     store.advance(secs(2)).await;
@@ -81,7 +81,7 @@ async fn write_that_is_dropped_before_it_can_take_effect_blocks_no_key() {
 async fn write_that_outlives_the_body_leaves_the_outcome_unknown() {
     let store = TestStore::new();
     store.inject(Fault::slow(ms(30)).during(Operation::Write).on("balance"));
-    let (client, once) = (store.client(), store.client().once::<u32>("k"));
+    let (client, once) = (store.client(), store.client().job::<u32>("k"));
     let mut kept = Box::pin(write(&client, 2));
     let body = async |_| {
         assert!(futures_util::poll!(&mut kept).is_pending());
@@ -101,6 +101,6 @@ async fn locked_write_that_is_dropped_during_its_release_leaves_the_outcome_unkn
     store.inject(Fault::slow(ms(30)).on("account").during(Operation::Release));
     store.inject(Fault::slow(ms(10)).on("sold out"));
     let client = store.client();
-    store.run(client.once("k").run(|_| time_out(&client, locked(&client)))).await.unwrap_err();
+    store.run(client.job("k").run(|_| time_out(&client, locked(&client)))).await.unwrap_err();
     assert_unknown(next_caller(&store).await);
 }

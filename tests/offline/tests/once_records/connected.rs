@@ -6,7 +6,7 @@ use tairlock::{
 };
 use tokio::task::JoinHandle;
 
-use crate::{Outcome, ms, next_caller, secs};
+use crate::{Outcome, jobs::Jobs as _, ms, next_caller, secs};
 
 /// Starts a run with a wait of 5 s, and removes its only replica before its grant, or between that and its *begun*.
 async fn without_replica(is_granted: bool) -> (TestStore, JoinHandle<Outcome>) {
@@ -14,7 +14,7 @@ async fn without_replica(is_granted: bool) -> (TestStore, JoinHandle<Outcome>) {
     store.set_replicas(is_granted.into());
     store.inject(Fault::slow(ms(40)).during(Operation::Write));
     let client = store.machine_with("a", |it| it.confirm(Confirm::connected_of(2)));
-    let once = client.once("k").wait(secs(5));
+    let once = client.job("k").wait(secs(5));
     let call = tokio::spawn(async move { once.run(|_| async { Ok(7) }).await });
     store.advance(ms(30)).await;
     store.assert_held("k");
@@ -56,7 +56,7 @@ async fn close_ends_the_retries_of_begun() {
     store.replicate();
     store.inject(Fault::slow(ms(40)).during(Operation::Write));
     let client = store.machine_with("a", |it| it.confirm(Confirm::connected_of(2)));
-    let once = client.once::<u32>("k").wait(secs(600));
+    let once = client.job::<u32>("k").wait(secs(600));
     let call = tokio::spawn(async move { once.run(|_| async { Outcome::Ok(7) }).await });
     store.advance(ms(30)).await;
     store.set_replicas(0);
@@ -76,7 +76,7 @@ async fn degrading_run_waits_for_the_grace_period_and_then_has_one_copy() {
     store.set_replicas(0);
     let client = store.machine_with("a", |it| it.confirm(Confirm::degrading_after(1, secs(8))));
     let [call, cancelled] = ["k", "other"].map(|key| {
-        let once = client.once::<u32>(key).wait(secs(20));
+        let once = client.job::<u32>(key).wait(secs(20));
         tokio::spawn(async move { once.run(|_| async { Outcome::Ok(7) }).await })
     });
     store.advance(ms(7_900)).await;

@@ -8,7 +8,10 @@ use tairlock::{
 };
 use tokio::sync::oneshot;
 
-use crate::{DECLINED, Log, Outcome, RECORD, Runs, assert_unknown, ms, next_caller, run, secs};
+use crate::{
+    DECLINED, Log, Outcome, RECORD, Runs, assert_unknown, jobs::Jobs as _, ms, next_caller, run,
+    secs,
+};
 
 #[tokio::test]
 async fn end_during_an_outage_is_recorded_when_the_server_is_back() {
@@ -16,7 +19,7 @@ async fn end_during_an_outage_is_recorded_when_the_server_is_back() {
         // The TTL is 10 s.
         for length in [8, 60] {
             let store = TestStore::new();
-            let once = store.client().once("k");
+            let once = store.client().job("k");
             let ran = store.run(once.run(|_| async {
                 store.inject(Fault::outage());
                 result.clone()
@@ -35,7 +38,7 @@ async fn end_during_an_outage_is_recorded_when_the_server_is_back() {
 #[tokio::test]
 async fn full_server_delays_the_record_and_not_the_caller() {
     let (store, log) = (TestStore::new(), Log::start());
-    let once = store.client().once("k");
+    let once = store.client().job("k");
     let ran = once.run(|_| async {
         store.inject(
             Fault::refused(BackendErrorKind::OutOfMemory).during(Operation::Write).times(9),
@@ -50,7 +53,7 @@ async fn full_server_delays_the_record_and_not_the_caller() {
 #[tokio::test]
 async fn local_caller_waits_for_a_record_whose_lease_is_lost() {
     let store = TestStore::new();
-    let once = store.client().once("k");
+    let once = store.client().job("k");
     let ran = store.run(once.run(|_| async {
         store.lose("k", LossReason::Expired);
         store.inject(Fault::outage().during(Operation::Write));
@@ -83,7 +86,7 @@ async fn caller_waits_for_the_server_until_its_wait_ends_or_the_client_closes() 
     for closes in [false, true] {
         let store = TestStore::new();
         store.inject(Fault::outage());
-        let once = store.client().once("k").wait(secs(60));
+        let once = store.client().job("k").wait(secs(60));
         let call = tokio::spawn(async move { once.run(|_| async { Outcome::Ok(7) }).await });
         store.advance(secs(50)).await;
         if closes {
@@ -108,7 +111,7 @@ async fn cancellation_outside_the_body_leaves_a_known_outcome() {
         store.inject(Fault::slow(ms(20)).always());
         let (client, counted, in_body) = (store.client(), runs.clone(), store.clone());
         let call = tokio::spawn(async move {
-            let once = client.once("k");
+            let once = client.job("k");
             let body = |_| async {
                 // Only the background can then store the result.
                 in_body.heal();
@@ -144,7 +147,7 @@ async fn begun_that_arrives_after_its_cancellation_is_undone() {
 
 #[tokio::test]
 async fn body_with_on_cancel_finish_outlives_its_caller() {
-    #[run_once(key = "k", on_cancel = finish, using = client)]
+    #[run_once(key = "k", keep = "24h", on_cancel = finish, using = client)]
     async fn pay(client: Client, bank: oneshot::Receiver<u32>) -> Outcome {
         Ok(bank.await.unwrap())
     }
@@ -167,7 +170,7 @@ async fn body_with_on_cancel_finish_outlives_its_caller() {
 #[tokio::test]
 async fn run_keeps_its_lock_and_stores_its_result_after_close() {
     let (store, (reply, bank)) = (TestStore::new(), oneshot::channel());
-    let once = store.client().once::<u32>("k");
+    let once = store.client().job::<u32>("k");
     let call =
         tokio::spawn(async move { once.run(|_| async { Outcome::Ok(bank.await.unwrap()) }).await });
     store.advance(ms(1)).await;
@@ -184,7 +187,7 @@ async fn run_keeps_its_lock_and_stores_its_result_after_close() {
 async fn shutdown_waits_for_a_pending_record_and_a_closed_client_gives_up() {
     for heals in [true, false] {
         let store = TestStore::new();
-        let (client, once) = (store.client(), store.client().once("k"));
+        let (client, once) = (store.client(), store.client().job("k"));
         let ran = store.run(once.run(|_| async {
             store.inject(Fault::outage());
             Outcome::Ok(7)
@@ -202,7 +205,7 @@ async fn shutdown_waits_for_a_pending_record_and_a_closed_client_gives_up() {
 #[tokio::test]
 async fn result_that_cannot_be_encoded_is_returned_and_not_repeated() {
     let (store, log) = (TestStore::new(), Log::start());
-    let (once, fees) = (store.client().once("k"), HashMap::from([((1, 2), 3)]));
+    let (once, fees) = (store.client().job("k"), HashMap::from([((1, 2), 3)]));
     assert_eq!(once.run(|_| async { Outcome::Ok(fees.clone()) }).await.unwrap(), fees);
     log.assert(&["was not recorded"]);
     assert_unknown(next_caller(&store).await);
@@ -210,7 +213,7 @@ async fn result_that_cannot_be_encoded_is_returned_and_not_repeated() {
 
 #[tokio::test]
 async fn confirmed_run_is_not_repeated_after_a_failover() {
-    #[run_once(key = "k", confirm = Confirm::replicas(1), using = store.client())]
+    #[run_once(key = "k", keep = "24h", confirm = Confirm::replicas(1), using = store.client())]
     async fn pay(store: &TestStore, replicas_at_end: u32) -> Outcome {
         store.set_replicas(replicas_at_end);
         Ok(7)
@@ -246,7 +249,7 @@ async fn begun_that_no_replica_has_is_undone_and_runs_no_body() {
 
 #[tokio::test]
 async fn run_beyond_max_hold_is_unknown_until_it_ends() {
-    #[run_once(key = "k", max_hold = "1m", using = store.client())]
+    #[run_once(key = "k", keep = "24h", max_hold = "1m", using = store.client())]
     async fn slow(store: &TestStore) -> Outcome {
         store.advance(secs(61)).await;
         let status = store.machine("b").once::<u32>("k").status().await?;

@@ -8,7 +8,9 @@ use tairlock::{
     testing::{Fault, TestStore},
 };
 
-use crate::{DECLINED, Log, Outcome, Runs, assert_unknown, interrupt, next_caller, secs};
+use crate::{
+    DECLINED, Log, Outcome, Runs, assert_unknown, interrupt, jobs::Jobs as _, next_caller, secs,
+};
 
 async fn debit(client: &Client) -> Outcome<()> {
     let balance = client.versioned::<i64>("balance").default(0);
@@ -57,14 +59,14 @@ async fn failed_call_is_unknown_only_after_a_commit() {
         Values::new(it.versioned::<u32>("missing")).update(|_| Outcome::Ok(())),
         it.fenced::<u32>("busy").get(),
         it.fenced::<u32>("busy").set(&1, 1),
-        it.once("busy").wait(secs(0)).run(|_| async { Outcome::Ok(()) }),
+        it.job("busy").wait(secs(0)).run(|_| async { Outcome::Ok(()) }),
     };
     for (name, call) in calls {
         for commits in [false, true] {
             let store = TestStore::new();
             let (client, _busy) = (&store.client(), store.hold("busy"));
             client.versioned("text").create(&"text".to_owned()).await.unwrap();
-            let once = client.once("k");
+            let once = client.job("k");
             let failed = once.run(|attempt| async move {
                 if commits {
                     debit(client).await.unwrap();
@@ -86,7 +88,7 @@ async fn failed_call_is_unknown_only_after_a_commit() {
 
 #[tokio::test]
 async fn own_error_after_a_commit_is_unknown() {
-    #[run_once(key = "k", using = client)]
+    #[run_once(key = "k", keep = "24h", using = client)]
     async fn redeem(client: &Client) -> Outcome {
         debit(client).await?;
         Err(DECLINED)
@@ -114,15 +116,15 @@ fn every_kind_of_blocking_write_marks_the_run() {
         (|it| Values::new(it.versioned("a")).update(add), true),
         (|it| it.fenced("c").set(&2, 1).map(drop), true),
         // The commit of an inner run counts too, because a retry may give that run another key.
-        (|it| it.once("inner").run(|_| it.versioned("a").update(add)), true),
+        (|it| it.job("inner").run(|_| it.versioned("a").update(add)), true),
         (|it| it.versioned::<u32>("a").read().map(drop), false),
         (|it| it.versioned::<u32>("a").update(|_| Ok(())), false),
-        (|it| it.once("inner").run(|_| Ok(())), false),
+        (|it| it.job("inner").run(|_| Ok(())), false),
     ];
     for (row, (write, commits)) in writes.into_iter().enumerate() {
         let client = TestStore::new().client();
         client.versioned("a").create(&1).unwrap();
-        let once = client.once::<u32>("k");
+        let once = client.job::<u32>("k");
         let failed = once.run(|attempt| {
             write(&client).unwrap();
             assert_eq!(attempt.is_unknown(), commits, "row {row}");
@@ -139,7 +141,7 @@ async fn body_clears_only_the_commits_that_it_has_made_so_far() {
     for commits_again in [false, true] {
         let store = TestStore::new();
         let (client, _busy) = (&store.client(), store.hold("busy"));
-        let once = client.once::<u32>("k");
+        let once = client.job::<u32>("k");
         let failed = once.run(|attempt| async move {
             debit(client).await?;
             // None of these is a failure of the library.
@@ -159,13 +161,13 @@ async fn body_clears_only_the_commits_that_it_has_made_so_far() {
 
 #[tokio::test]
 async fn exhausted_update_is_unknown_if_its_body_may_not_be_repeated() {
-    #[run_once(key = "k", using = client)]
+    #[run_once(key = "k", keep = "24h", using = client)]
     #[optimistic_retry(key = "a", default = 0, max_attempts = attempts, using = client)]
     async fn one(#[value] a: &mut u32, client: &Client, attempts: u32) -> Outcome {
         *a += 1;
         Ok(*a)
     }
-    #[run_once(key = "k", using = client)]
+    #[run_once(key = "k", keep = "24h", using = client)]
     #[optimistic_retry(keys = ["a", "b"], default = 0, max_attempts = attempts, using = client)]
     async fn two(
         #[value] a: &mut u32,
@@ -195,7 +197,7 @@ async fn exhausted_update_is_unknown_if_its_body_may_not_be_repeated() {
 async fn body_withdraws_its_own_mark_but_not_that_of_an_earlier_run() {
     for is_rerun in [false, true] {
         let store = TestStore::new();
-        let once = store.client().once("k").rerun_unknown(true);
+        let once = store.client().job("k").rerun_unknown(true);
         if is_rerun {
             interrupt(&once).await;
         }
@@ -211,7 +213,7 @@ async fn body_withdraws_its_own_mark_but_not_that_of_an_earlier_run() {
 
 #[tokio::test]
 async fn skipped_body_is_not_stored_but_its_callers_success_is() {
-    #[run_once(key = "settle:{day}", using = client)]
+    #[run_once(key = "settle:{day}", keep = "24h", using = client)]
     #[distributed_lock(key = "busy", on_busy = skip, using = client)]
     async fn settle(client: &Client, day: u32, runs: &Runs) -> Outcome<Option<u32>> {
         Ok(Some(runs.add()))
@@ -219,7 +221,7 @@ async fn skipped_body_is_not_stored_but_its_callers_success_is() {
     #[distributed_lock(key = "busy", on_busy = skip, using = client, or_else = |error| panic!("{error}"))]
     async fn refresh(client: &Client) {}
     #[distributed_lock(key = "outer:{id}", using = client)]
-    #[run_once(key = "k", using = client)]
+    #[run_once(key = "k", keep = "24h", using = client)]
     async fn pay(client: &Client, id: u32, runs: &Runs) -> Outcome {
         assert_eq!(settle(client, 2, runs).await?, None);
         refresh(client).await;
@@ -237,12 +239,12 @@ async fn skipped_body_is_not_stored_but_its_callers_success_is() {
 
 #[tokio::test]
 async fn result_of_or_else_is_not_stored() {
-    #[run_once(key = "k", using = store.client())]
+    #[run_once(key = "k", keep = "24h", using = store.client())]
     #[optimistic_retry(key = "missing", or_else = |_| Ok(0), using = store.client())]
     async fn not_found(#[value] value: &mut u32, store: &TestStore) -> Outcome {
         Ok(*value)
     }
-    #[run_once(key = "k", or_else = |_| Err(503), using = store.client())]
+    #[run_once(key = "k", keep = "24h", or_else = |_| Err(503), using = store.client())]
     #[distributed_lock(key = "inner", or_else = |_| Ok(0), using = store.client())]
     async fn killed(store: &TestStore) -> Result<u32, u16> {
         store.lose("inner", LossReason::Expired);
@@ -262,7 +264,7 @@ async fn call_that_outlives_the_body_leaves_the_outcome_unknown() {
         std::future::pending().await
     }
 
-    #[run_once(key = "k")]
+    #[run_once(key = "k", keep = "24h")]
     async fn gives_up() -> Outcome {
         let (begin, begun) = tokio::sync::oneshot::channel();
         tokio::select! {
@@ -278,13 +280,13 @@ async fn call_that_outlives_the_body_leaves_the_outcome_unknown() {
 
 #[tokio::test]
 async fn unknown_outcome_and_other_work_are_not_skipped() {
-    #[run_once(key = "k", on_busy = skip, fingerprint = "{cents}", using = client)]
+    #[run_once(key = "k", keep = "24h", on_busy = skip, fingerprint = "{cents}", using = client)]
     async fn pay(client: &Client, cents: u32) -> Outcome<Option<u32>> {
         Ok(Some(cents))
     }
     let store = TestStore::new();
     let client = store.client();
-    let once = client.once("k").fingerprint("30");
+    let once = client.job("k").fingerprint("30");
     interrupt(&once).await;
     assert_unknown(pay(&client, 30).await);
     assert_unknown(once.try_run(|_| async { Ok(7) }).await);

@@ -5,7 +5,7 @@ use tairlock::{
     testing::{Fault, TestStore},
 };
 
-use crate::{DECLINED, Log, Outcome, interrupt, next_caller, secs};
+use crate::{DECLINED, Log, Outcome, interrupt, jobs::Jobs as _, next_caller, secs};
 
 /// The result of the rerun's body, and what the next caller gets.
 const ENDS: [(Outcome, u32); 2] = [(Ok(7), 7), (Err(DECLINED), 99)];
@@ -20,7 +20,7 @@ async fn forget(store: &TestStore) {
 async fn rerun_that_ends_after_forget_stores_only_a_result() {
     for (result, next) in ENDS {
         let store = TestStore::new();
-        let once = store.client().once("k").rerun_unknown(true);
+        let once = store.client().job("k").rerun_unknown(true);
         store.run(interrupt(&once)).await;
         let ran = store.run(once.run(|_| async {
             store.lose("k", LossReason::KeyMissing);
@@ -36,7 +36,7 @@ async fn rerun_that_ends_after_forget_stores_only_a_result() {
 async fn background_write_after_forget_stores_only_a_result() {
     for (result, next) in ENDS {
         let store = TestStore::new();
-        let once = store.machine("cut-off").once("k").rerun_unknown(true);
+        let once = store.machine("cut-off").job("k").rerun_unknown(true);
         store.run(interrupt(&once)).await;
         let ran = store.run(once.run(|_| async {
             store.inject(Fault::outage().from_machine("cut-off"));
@@ -56,7 +56,7 @@ async fn background_write_after_forget_stores_only_a_result() {
 async fn unknown_end_after_forget_is_logged_as_unrecorded() {
     for (is_forgotten, text) in [(false, "later callers are refused"), (true, "no record shows")] {
         let (store, log) = (&TestStore::new(), Log::start());
-        let once = store.client().once::<u32>("k");
+        let once = store.client().job::<u32>("k");
         let ran = store.run(once.run(|attempt| async move {
             if is_forgotten {
                 store.lose("k", LossReason::KeyMissing);

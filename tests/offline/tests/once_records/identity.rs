@@ -4,11 +4,11 @@ use std::time::UNIX_EPOCH;
 
 use tairlock::{Client, Codec, Error, KeyBuilder, OnceStatus, run_once, testing::TestStore};
 
-use crate::{Log, Outcome, RECORD, interrupt, next_caller, run, secs};
+use crate::{Log, Outcome, RECORD, interrupt, jobs::Jobs as _, next_caller, run, secs};
 
 const DAY: u64 = 24 * 3_600;
 
-#[run_once(key = "order:{id}", fingerprint = "{cents}:{currency}", using = client)]
+#[run_once(key = "order:{id}", keep = "24h", fingerprint = "{cents}:{currency}", using = client)]
 async fn charge(client: &Client, id: &str, cents: u32, currency: String) -> Outcome {
     Ok(cents)
 }
@@ -21,7 +21,7 @@ async fn other_arguments_are_an_error_if_both_calls_have_a_fingerprint() {
     }
     let other = charge(&client, "1", 30, "USD".into()).await;
     assert!(matches!(other, Err(Error::FingerprintMismatch { .. })), "{other:?}");
-    let without = async |key| client.once(key).run(|_| async { Outcome::Ok(5) }).await.unwrap();
+    let without = async |key| client.job(key).run(|_| async { Outcome::Ok(5) }).await.unwrap();
     assert_eq!([without("order:1").await, without("order:2").await], [30, 5]);
     assert_eq!(charge(&client, "2", 30, "EUR".into()).await.unwrap(), 5);
     log.assert(&[]);
@@ -38,7 +38,13 @@ async fn record_names_the_function_that_ran() {
 
 #[tokio::test]
 async fn record_of_another_function_is_refused_in_every_state() {
-    #[run_once(key = "order:{id}", on_busy = skip, rerun_unknown = true, using = client)]
+    #[run_once(
+        key = "order:{id}",
+        keep = "24h",
+        on_busy = skip,
+        rerun_unknown = true,
+        using = client
+    )]
     async fn refund(client: &Client, id: u32) -> Outcome<()> {
         unreachable!("the key is that of `charge`")
     }
@@ -55,15 +61,15 @@ async fn record_of_another_function_is_refused_in_every_state() {
     };
     charge(client, "1", 30, "EUR".into()).await.unwrap();
     assert_refused(1).await;
-    interrupt(&client.once("order:2").name("charge")).await;
+    interrupt(&client.job("order:2").name("charge")).await;
     assert_refused(2).await;
-    let running = client.once("order:3").name("charge");
+    let running = client.job("order:3").name("charge");
     running.run(async |_| Outcome::Ok(assert_refused(3).await)).await.unwrap();
 }
 
 #[tokio::test]
 async fn renamed_function_keeps_its_records_by_its_old_name() {
-    #[run_once(key = "order:{id}", name = "charge", using = client)]
+    #[run_once(key = "order:{id}", keep = "24h", name = "charge", using = client)]
     async fn bill(client: &Client, id: u32) -> Outcome {
         Ok(0)
     }
@@ -81,7 +87,7 @@ fn assert_empty_value<T: std::fmt::Debug>(found: Outcome<T>) {
 
 #[tokio::test]
 async fn empty_value_in_a_key_is_refused() {
-    #[run_once(key = "order:{id:raw}", on_busy = skip, using = client)]
+    #[run_once(key = "order:{id:raw}", keep = "24h", on_busy = skip, using = client)]
     async fn ship(client: &Client, id: &str) -> Outcome<()> {
         Ok(())
     }
@@ -90,7 +96,7 @@ async fn empty_value_in_a_key_is_refused() {
     assert_empty_value(ship(&client, "").await);
     let built = KeyBuilder::new().value("").literal(":order").finish();
     for key in [&built[..], b"order:"] {
-        assert_empty_value(client.once(key).run(|_| async { Ok(7) }).await);
+        assert_empty_value(client.job(key).run(|_| async { Ok(7) }).await);
         assert_eq!(client.once::<u32>(key).status().await.unwrap(), OnceStatus::Missing);
     }
 }
@@ -98,8 +104,8 @@ async fn empty_value_in_a_key_is_refused() {
 #[test]
 fn blocking_calls_refuse_an_empty_value_and_another_name() {
     let client = tairlock_sync::testing::TestStore::new().client();
-    assert_empty_value(client.once("order:%_").try_run(|_| Ok(7)));
-    let run = |name| client.once("k").name(name).run(|_| Outcome::Ok(7));
+    assert_empty_value(client.job("order:%_").try_run(|_| Ok(7)));
+    let run = |name| client.job("k").name(name).run(|_| Outcome::Ok(7));
     assert_eq!(run("ship").unwrap(), 7);
     assert!(run("bill").unwrap_err().to_string().contains("belongs to `ship`"));
 }
@@ -111,7 +117,7 @@ async fn key_that_only_resembles_an_empty_value_is_accepted() {
         assert_eq!(charge(&client, id, 30, "EUR".into()).await.unwrap(), 30);
     }
     for key in ["jobs::daily", "network:fe80::"] {
-        assert_eq!(client.once(key).run(|_| async { Outcome::Ok(7) }).await.unwrap(), 7);
+        assert_eq!(client.job(key).run(|_| async { Outcome::Ok(7) }).await.unwrap(), 7);
     }
 }
 
@@ -121,7 +127,7 @@ async fn record_under_an_empty_value_can_still_be_reconciled() {
     let client = TestStore::new().client();
     let record = client.versioned_with("order:%_:tairlock:once", Codec::BYTES);
     record.create(&b"begun 01\n".to_vec()).await.unwrap();
-    let once = client.once::<u32>("order:%_");
+    let once = client.job::<u32>("order:%_");
     let OnceStatus::Unknown { run, .. } = once.status().await.unwrap() else {
         panic!("not unknown")
     };
@@ -130,23 +136,13 @@ async fn record_under_an_empty_value_can_still_be_reconciled() {
 }
 
 #[tokio::test]
-async fn mistakes_are_logged_once() {
-    #[run_once(key = "invoice", ttl = "7d", using = client)]
-    async fn invoice(client: &Client) -> Outcome {
-        Ok(0)
-    }
-    #[run_once(key = "rate", keep = "1s", using = client)]
-    async fn correct(client: &Client) -> Outcome {
-        Ok(0)
-    }
+async fn doubled_prefix_is_logged_once() {
     let (store, log) = (TestStore::new(), Log::start());
     let client = store.machine_with("shop", |it| it.prefix("shop:"));
     for _ in 0..2 {
-        invoice(&client).await.unwrap();
-        correct(&client).await.unwrap();
         assert!(!client.once::<u32>("shop:order:1").forget().await.unwrap());
     }
-    log.assert(&["exceeds its `keep`", "prefix twice"]);
+    log.assert(&["prefix twice"]);
 }
 
 #[tokio::test]
@@ -154,7 +150,7 @@ async fn mistakes_are_logged_once() {
 async fn status_follows_a_run_and_resolve_replaces_only_an_unknown_outcome() {
     const NAME: &str = "pay 100%\né=";
     let store = TestStore::new();
-    let once = store.client().once::<u32>("k").name(NAME).fingerprint("abc").keep(secs(7 * DAY));
+    let once = store.client().job::<u32>("k").name(NAME).fingerprint("abc").keep(secs(7 * DAY));
     let operator = &store.machine("operator").once::<u32>("k").wait(secs(0));
     assert!(!operator.resolve(&1).await.unwrap());
     assert_eq!(operator.status().await.unwrap(), OnceStatus::Missing);
@@ -191,7 +187,7 @@ async fn status_follows_a_run_and_resolve_replaces_only_an_unknown_outcome() {
 #[expect(deprecated, reason = "the forms that name no run keep working")]
 async fn resolve_obeys_keep_and_fingerprint() {
     let store = TestStore::new();
-    let once = store.client().once("k").fingerprint("30");
+    let once = store.client().job("k").fingerprint("30");
     interrupt(&once).await;
     let other = once.clone().fingerprint("31").resolve(&1).await;
     assert!(matches!(other, Err(Error::FingerprintMismatch { .. })), "{other:?}");
@@ -204,7 +200,7 @@ async fn resolve_obeys_keep_and_fingerprint() {
 #[expect(deprecated, reason = "the forms that name no run keep working")]
 async fn forget_unknown_removes_no_success() {
     let store = TestStore::new();
-    let once = store.client().once("k");
+    let once = store.client().job("k");
     assert!(!once.forget_unknown().await.unwrap());
     interrupt(&once).await;
     // In a task, because the futures of reconciliation must be `Send`.
@@ -224,7 +220,7 @@ async fn forget_unknown_removes_no_success() {
 #[tokio::test]
 async fn run_recognises_its_record_without_the_description() {
     let store = TestStore::new();
-    let once = store.client().once("k");
+    let once = store.client().job("k");
     let record = store.machine("old").versioned::<()>(RECORD).text().expire(tairlock::Expiry::Keep);
     let strip = |text: &mut String| {
         text.replace_range("begun 0123456789abcdef".len().., "\n");
@@ -238,7 +234,7 @@ async fn run_recognises_its_record_without_the_description() {
 async fn result_of_another_type_names_the_way_out() {
     let client = TestStore::new().client();
     run(client.clone(), 7).await.unwrap();
-    let once = client.once::<bool>("k");
+    let once = client.job::<bool>("k");
     let error = once.run(|_| async { Outcome::Ok(true) }).await.unwrap_err();
     assert!(error.to_string().contains("after `forget`, it would run a second time"), "{error}");
     assert!(once.forget().await.unwrap());

@@ -6,7 +6,7 @@ use tairlock::{
 };
 use tokio::task::JoinHandle;
 
-use crate::{DECLINED, Outcome, RECORD, ms, next_caller, secs};
+use crate::{DECLINED, Outcome, RECORD, jobs::Jobs as _, ms, next_caller, secs};
 
 /// Starts a run whose *begun* is on its way. Returns the call, and a future that delivers the write.
 async fn hold_up_begun(
@@ -14,7 +14,7 @@ async fn hold_up_begun(
     result: Outcome,
 ) -> (JoinHandle<Outcome>, impl Future<Output = ()>) {
     store.inject(Fault::reply_lost().during(Operation::Write));
-    let once = store.client().once("k");
+    let once = store.client().job("k");
     let call = tokio::spawn(async move { once.run(|_| async { result }).await });
     store.advance(ms(1)).await;
     let record = store.machine("network").versioned::<()>(RECORD).bytes();
@@ -64,7 +64,7 @@ async fn first_begun_that_arrives_after_its_retry_blocks_nothing() {
 async fn undo_does_not_wait_for_begun_that_has_arrived() {
     let store = TestStore::new();
     store.inject(Fault::disconnected().during(Operation::Write));
-    let once = store.client().once::<u32>("k");
+    let once = store.client().job::<u32>("k");
     assert!(store.run(once.run(|_| async { Err(DECLINED) })).await.is_err());
     assert_eq!(next_caller(&store).await.unwrap(), 99);
     assert_eq!(store.elapsed(), ms(0));
@@ -75,9 +75,9 @@ async fn undo_does_not_wait_for_begun_that_has_arrived() {
 async fn begun_that_meets_the_record_of_the_next_holder_is_a_loss() {
     let store = TestStore::new();
     // A rerun reads the record under its lock.
-    crate::interrupt(&store.client().once("k")).await;
+    crate::interrupt(&store.client().job("k")).await;
     let rerun = |machine: &str, result: u32| {
-        let once = store.machine(machine).once("k").rerun_unknown(true);
+        let once = store.machine(machine).job("k").rerun_unknown(true);
         async move { once.run(|_| async move { Outcome::Ok(result) }).await }
     };
     store.inject(Fault::slow(ms(300)).during(Operation::Read).after(1));

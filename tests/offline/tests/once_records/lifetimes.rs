@@ -6,7 +6,9 @@ use tairlock::{
     __private::record_remaining, Codec, Expiry, OnceStatus, run_once, testing::TestStore,
 };
 
-use crate::{DECLINED, Outcome, RECORD, assert_unknown, interrupt, next_caller, secs};
+use crate::{
+    DECLINED, Outcome, RECORD, assert_unknown, interrupt, jobs::Jobs as _, next_caller, secs,
+};
 
 const DAY: Duration = secs(86_400);
 
@@ -26,7 +28,7 @@ async fn resolve(once: &tairlock::Once<u32>, result: u32) {
 #[tokio::test]
 async fn unknown_outcome_stays_until_it_is_reconciled() {
     let store = TestStore::new();
-    let once = store.client().once("k").keep(DAY);
+    let once = store.client().job("k").keep(DAY);
     interrupt(&once).await;
     assert_eq!(remaining(&store).await, None);
     store.advance(DAY * 400).await;
@@ -56,7 +58,7 @@ fn blocking_function_that_is_retried_every_hour_runs_once() {
 #[tokio::test]
 async fn unknown_outcome_expires_if_its_run_allows_reruns() {
     let store = TestStore::new();
-    let once = store.client().once("k").keep(secs(60));
+    let once = store.client().job("k").keep(secs(60));
     interrupt(&once.clone().rerun_unknown(true)).await;
     assert_eq!(remaining(&store).await, Some(DAY));
     assert!(once.forget().await.unwrap());
@@ -95,7 +97,7 @@ async fn result_that_is_kept_forever_has_no_expiry() {
     assert_eq!(remaining(&store).await, None);
     assert_eq!(next_caller(&store).await.unwrap(), 7);
 
-    let once = store.client().once("k").rerun_unknown(true);
+    let once = store.client().job("k").rerun_unknown(true);
     assert!(once.forget().await.unwrap());
     interrupt(&once.clone().keep(DAY)).await;
     resolve(&once.keep(Expiry::LONGEST), 8).await;

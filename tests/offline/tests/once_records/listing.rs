@@ -6,7 +6,7 @@ use tairlock::{
     testing::{Fault, TestStore},
 };
 
-use crate::{Log, Outcome, assert_unknown, interrupt, ms, next_caller, secs};
+use crate::{Log, Outcome, assert_unknown, interrupt, jobs::Jobs as _, ms, next_caller, secs};
 
 /// Returns the runs of all pages. It is `Send` for any type of result.
 fn all<T>(mut runs: UnknownRuns<T>) -> impl Future<Output = Outcome<Vec<UnknownRun<T>>>> + Send {
@@ -33,9 +33,9 @@ async fn put(client: &Client, key: &str, record: &str) {
 async fn only_unknown_runs_of_the_prefix_are_listed_with_their_origin() {
     let store = TestStore::new();
     let client = &store.machine_with("web-1", |client| client.prefix("[a]:"));
-    interrupt(&client.once("pay:1").name("pay").keep(secs(100_000)).rerun_unknown(true)).await;
-    interrupt(&client.once("refund:1")).await;
-    interrupt(&store.client().once("a:pay:2")).await;
+    interrupt(&client.job("pay:1").name("pay").keep(secs(100_000)).rerun_unknown(true)).await;
+    interrupt(&client.job("refund:1")).await;
+    interrupt(&store.client().job("a:pay:2")).await;
     put(client, "pay:3", "done 01\n7").await;
     store.advance(secs(60)).await;
     let listing = async |_| {
@@ -47,8 +47,8 @@ async fn only_unknown_runs_of_the_prefix_are_listed_with_their_origin() {
         assert_eq!((found.age(), found.remaining()), (Some(secs(60)), Some(secs(99_940))));
         found.resolve(&7).await
     };
-    assert!(client.once("pay:running").run(listing).await.unwrap());
-    let retry = client.once("pay:1").run(async |_| Outcome::Ok(8)).await;
+    assert!(client.job("pay:running").run(listing).await.unwrap());
+    let retry = client.job("pay:1").run(async |_| Outcome::Ok(8)).await;
     assert_eq!(retry.unwrap(), 7_u32);
     assert_eq!(keys(client.unknown_runs("*")).await, ["refund:1"]);
 }
@@ -57,7 +57,7 @@ async fn only_unknown_runs_of_the_prefix_are_listed_with_their_origin() {
 async fn run_without_a_past_start_is_never_old() {
     let store = TestStore::new();
     let client = store.client();
-    interrupt(&client.once("k")).await;
+    interrupt(&client.job("k")).await;
     put(&client, "future", "begun 01 began=9000000000000\n").await;
     put(&client, "missing", "begun 02\n").await;
     store.advance(secs(600) - ms(1)).await;
@@ -70,7 +70,7 @@ async fn run_without_a_past_start_is_never_old() {
 #[tokio::test]
 async fn second_sweep_leaves_the_retry_alone() {
     let store = TestStore::new();
-    let once = store.client().once("k");
+    let once = store.client().job("k");
     interrupt(&once).await;
     let listed = async |machine| all(store.machine(machine).unknown_runs::<u32>("k")).await;
     let (first, second) = (&listed("a").await.unwrap()[0], &listed("b").await.unwrap()[0]);
@@ -84,7 +84,7 @@ async fn second_sweep_leaves_the_retry_alone() {
 async fn unreadable_record_is_reported_and_hides_no_other() {
     let client = TestStore::new().client();
     put(&client, "a", "another layout").await;
-    interrupt(&client.once("b")).await;
+    interrupt(&client.job("b")).await;
     let log = Log::start();
     let page = client.unknown_runs::<u32>("*").next_page().await.unwrap().unwrap();
     let [Error::Decode { key, .. }] = page.unreadable() else { panic!("{page:?}") };
@@ -111,7 +111,7 @@ async fn lock_that_is_taken_for_a_request_is_not_reported_as_unreadable() {
 #[tokio::test]
 async fn failed_or_dropped_page_is_listed_by_the_next_call() {
     let store = TestStore::new();
-    interrupt(&store.client().once("k")).await;
+    interrupt(&store.client().job("k")).await;
     let mut runs = store.client().unknown_runs("*");
     for fault in [Fault::outage(), Fault::outage().on("k")] {
         store.inject(fault);

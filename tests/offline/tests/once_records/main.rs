@@ -2,12 +2,15 @@
 
 mod background;
 mod blocking;
+mod choices;
 mod concurrent;
 mod connected;
 mod ends;
 mod errors;
 mod forgotten;
 mod identity;
+#[path = "../../../src/jobs.rs"]
+mod jobs;
 mod late_begun;
 mod lifetimes;
 mod listing;
@@ -31,6 +34,8 @@ use std::{
 };
 
 use tairlock::{Client, Error, testing::TestStore};
+
+use crate::jobs::Jobs as _;
 
 const RECORD: &str = "k:tairlock:once";
 
@@ -62,7 +67,7 @@ impl Runs {
 }
 
 async fn run(client: Client, result: u32) -> Outcome {
-    client.once("k").run(|_| async move { Ok(result) }).await
+    client.job("k").run(|_| async move { Ok(result) }).await
 }
 
 /// Returns what a caller on another machine gets, whose own body would return 99.

@@ -6,7 +6,10 @@ use tairlock::{
 };
 use tokio::task::JoinHandle;
 
-use crate::{DECLINED, Log, Outcome, RECORD, assert_unknown, interrupt, ms, next_caller, secs};
+use crate::{
+    DECLINED, Log, Outcome, RECORD, assert_unknown, interrupt, jobs::Jobs as _, ms, next_caller,
+    secs,
+};
 
 /// Starts a call whose read has found nothing, and gets its reply after 100 ms.
 async fn hold_up(
@@ -28,7 +31,7 @@ fn never(_: bool) -> Outcome {
 async fn result_is_replayed_without_a_second_acquire() {
     for wait in [ms(0), secs(5)] {
         let (store, log) = (TestStore::new(), Log::start());
-        let call = hold_up(&store, store.client().once("k").wait(wait), never).await;
+        let call = hold_up(&store, store.client().job("k").wait(wait), never).await;
         assert_eq!(next_caller(&store).await.unwrap(), 99);
         store.inject(Fault::slow(ms(10)).during(Operation::Acquire).always());
         assert_eq!(store.run(call).await.unwrap().unwrap(), 99);
@@ -41,8 +44,8 @@ async fn result_is_replayed_without_a_second_acquire() {
 #[tokio::test]
 async fn unknown_outcome_blocks_the_call() {
     let store = TestStore::new();
-    let call = hold_up(&store, store.client().once("k"), never).await;
-    interrupt(&store.machine("other").once("k")).await;
+    let call = hold_up(&store, store.client().job("k"), never).await;
+    interrupt(&store.machine("other").job("k")).await;
     assert_unknown(store.run(call).await.unwrap());
     store.assert_all_released();
 }
@@ -51,8 +54,8 @@ async fn unknown_outcome_blocks_the_call() {
 async fn rerun_knows_of_the_earlier_run_and_restores_it() {
     let store = TestStore::new();
     let body = |is_rerun| if is_rerun { Err(DECLINED) } else { Ok(7) };
-    let call = hold_up(&store, store.client().once("k").rerun_unknown(true), body).await;
-    interrupt(&store.machine("other").once("k")).await;
+    let call = hold_up(&store, store.client().job("k").rerun_unknown(true), body).await;
+    interrupt(&store.machine("other").job("k")).await;
     assert!(matches!(store.run(call).await.unwrap(), Err(Error::NoDefaultClient)));
     assert_unknown(next_caller(&store).await);
 }
@@ -61,10 +64,10 @@ async fn rerun_knows_of_the_earlier_run_and_restores_it() {
 async fn other_work_and_an_unreadable_record_reject_the_call() {
     for is_readable in [true, false] {
         let (store, log) = (TestStore::new(), Log::start());
-        let call = hold_up(&store, store.client().once("k").fingerprint("a"), never).await;
+        let call = hold_up(&store, store.client().job("k").fingerprint("a"), never).await;
         let other = store.machine("other");
         if is_readable {
-            other.once("k").fingerprint("b").run(|_| async { Outcome::Ok(1_u32) }).await.unwrap();
+            other.job("k").fingerprint("b").run(|_| async { Outcome::Ok(1_u32) }).await.unwrap();
         } else {
             other.versioned::<()>(RECORD).bytes().create(&b"?".to_vec()).await.unwrap();
         }
@@ -82,7 +85,7 @@ async fn other_work_and_an_unreadable_record_reject_the_call() {
 async fn lost_or_cancelled_begun_leaves_the_earlier_result() {
     for is_cancelled in [false, true] {
         let (store, log) = (TestStore::new(), Log::start());
-        let call = hold_up(&store, store.client().once("k"), never).await;
+        let call = hold_up(&store, store.client().job("k"), never).await;
         assert_eq!(next_caller(&store).await.unwrap(), 99);
         store.inject(Fault::reply_lost().during(Operation::Write));
         store.advance(ms(200)).await;

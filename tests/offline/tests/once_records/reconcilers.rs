@@ -5,7 +5,9 @@ use tairlock::{
     testing::{Fault, TestStore},
 };
 
-use crate::{DECLINED, Outcome, RECORD, assert_unknown, interrupt, ms, next_caller, secs};
+use crate::{
+    DECLINED, Outcome, RECORD, assert_unknown, interrupt, jobs::Jobs as _, ms, next_caller, secs,
+};
 
 async fn run_of(once: &Once<u32>) -> OnceRun {
     match once.status().await.unwrap() {
@@ -17,7 +19,7 @@ async fn run_of(once: &Once<u32>) -> OnceRun {
 #[tokio::test]
 async fn second_reconciler_leaves_the_retry_alone() {
     let store = TestStore::new();
-    let once = store.client().once::<u32>("k");
+    let once = store.client().job::<u32>("k");
     // Records of release 0.1.2 differ in nothing but their ids.
     let record = store.client().versioned::<()>(RECORD).text();
     record.create(&"begun 01\n".to_owned()).await.unwrap();
@@ -50,7 +52,7 @@ async fn run_in_progress_is_refused() {
                 attempt.mark_unknown();
                 client.versioned::<u32>("bank").read().await.and(Outcome::<u32>::Err(DECLINED))
             };
-            client.once("k").run(body).await
+            client.job("k").run(body).await
         });
         store.advance(ms(100)).await;
         let running = run_of(&operator).await;
@@ -72,7 +74,7 @@ async fn run_in_progress_is_refused() {
 async fn rerun_that_ends_during_the_wait_is_refused() {
     let store = TestStore::new();
     let (once, operator) =
-        (store.client().once::<u32>("k"), store.machine("operator").once::<u32>("k"));
+        (store.client().job::<u32>("k"), store.machine("operator").once::<u32>("k"));
     interrupt(&once).await;
     store.inject(Fault::slow(ms(500)).from_machine("operator").during(Operation::Inspect).on("k"));
     store.inject(Fault::command_lost().from_machine("operator").during(Operation::Acquire));
@@ -93,7 +95,7 @@ async fn reconciler_that_a_late_end_overtakes_is_refused() {
         store.inject(Fault::slow(ms(200)).on("bank").during(Operation::Read));
         let running = tokio::spawn(async move {
             let body = async |_| client.versioned::<u32>("bank").read().await.and(Outcome::Ok(7));
-            client.once("k").run(body).await
+            client.job("k").run(body).await
         });
         store.advance(ms(100)).await;
         store.lose("k", LossReason::KeyMissing);
@@ -117,7 +119,7 @@ async fn forgetting_is_send_for_any_result() {
         async { Ok([named.await?, unknown.await?, any.await?]) }
     }
     let store = TestStore::new();
-    let once = store.client().once::<u32>("k");
+    let once = store.client().job::<u32>("k");
     interrupt(&once).await;
     assert_eq!(forget(&once, &run_of(&once).await).await.unwrap(), [true, false, false]);
 }

@@ -8,12 +8,14 @@ use tairlock::{
     testing::{Fault, TestStore},
 };
 
-use crate::{DECLINED, Log, Outcome, RECORD, Runs, assert_unknown, interrupt, ms, secs};
+use crate::{
+    DECLINED, Log, Outcome, RECORD, Runs, assert_unknown, interrupt, jobs::Jobs as _, ms, secs,
+};
 
 const AGE: Duration = secs(600);
 
 /// Returns 1 from a rerun, and 0 from a first run.
-#[run_once(key = "k", rerun_unknown_after = "10m", attempt = attempt, using = client)]
+#[run_once(key = "k", keep = "24h", rerun_unknown_after = "10m", attempt = attempt, using = client)]
 async fn pay(client: Client, runs: &Runs) -> Outcome {
     runs.add();
     tokio::task::yield_now().await;
@@ -27,7 +29,7 @@ async fn retry(store: &TestStore) -> Outcome {
 #[tokio::test]
 async fn cancelled_run_is_repeated_once_by_a_crowd_at_its_age() {
     let (store, runs, log) = (TestStore::new(), Runs::default(), Log::start());
-    let once = store.client().once::<u32>("k");
+    let once = store.client().job::<u32>("k");
     tokio::select! {
         biased;
         _ = once.run(|_| std::future::pending::<Outcome>()) => unreachable!(),
@@ -47,7 +49,7 @@ async fn cancelled_run_is_repeated_once_by_a_crowd_at_its_age() {
 async fn only_a_rerun_that_may_have_worked_starts_the_age_again() {
     let store = TestStore::new();
     store.replicate();
-    let once = store.client().once("k").confirm(Confirm::replicas(1)).rerun_unknown_after(AGE);
+    let once = store.client().job("k").confirm(Confirm::replicas(1)).rerun_unknown_after(AGE);
     interrupt(&once).await;
     store.advance(AGE).await;
     interrupt(&once).await;
@@ -56,7 +58,7 @@ async fn only_a_rerun_that_may_have_worked_starts_the_age_again() {
     assert_unknown(retry(&store).await);
     store.advance(AGE / 2).await;
 
-    let once = store.client().once::<u32>("k").rerun_unknown_after(AGE);
+    let once = store.client().job::<u32>("k").rerun_unknown_after(AGE);
     let in_outage = once.run(|_| async {
         store.inject(Fault::outage());
         Err(DECLINED)
@@ -74,7 +76,7 @@ async fn old_run_that_holds_its_lock_is_not_repeated() {
         store.advance(AGE + secs(1)).await;
         Outcome::Ok(retry(&store).await.unwrap_err().is_busy())
     };
-    assert!(store.client().once("k").ttl(AGE * 4).run(body).await.unwrap());
+    assert!(store.client().job("k").ttl(AGE * 4).run(body).await.unwrap());
 }
 
 #[tokio::test]
@@ -83,7 +85,7 @@ async fn missing_or_future_start_counts_as_young() {
         let client = TestStore::new().client();
         let record = format!("begun 01{words}\n").into_bytes();
         client.versioned_with(RECORD, Codec::BYTES).overwrite(&record).await.unwrap();
-        let once = client.once("k").rerun_unknown_after(secs(0));
+        let once = client.job("k").rerun_unknown_after(secs(0));
         let ran = once.run(|attempt| async move { Ok(attempt.is_rerun()) }).await;
         if is_old { assert!(ran.unwrap()) } else { assert_unknown(ran) }
     }
@@ -92,7 +94,7 @@ async fn missing_or_future_start_counts_as_young() {
 #[tokio::test]
 async fn record_outlasts_an_age_above_its_usual_lifetime() {
     let (store, day) = (TestStore::new(), secs(86_400));
-    let once = store.client().once("k").rerun_unknown_after(day * 3);
+    let once = store.client().job("k").rerun_unknown_after(day * 3);
     interrupt(&once).await;
     store.advance(day * 4).await;
     assert_unknown(once.rerun_unknown_after(Duration::MAX).run(|_| async { Ok(0) }).await);
@@ -103,7 +105,14 @@ async fn record_outlasts_an_age_above_its_usual_lifetime() {
 fn blocking_function_waits_for_the_age_even_with_rerun_unknown() {
     use tairlock_sync::{Client, run_once, testing::TestStore};
 
-    #[run_once(key = "k", rerun_unknown_after = AGE, rerun_unknown = true, attempt = attempt, using = client)]
+    #[run_once(
+        key = "k",
+        keep = "24h",
+        rerun_unknown_after = AGE,
+        rerun_unknown = true,
+        attempt = attempt,
+        using = client
+    )]
     fn pay(client: &Client) -> Outcome {
         attempt.mark_unknown();
         if attempt.is_rerun() { Ok(7) } else { Err(DECLINED) }

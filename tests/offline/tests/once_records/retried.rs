@@ -8,7 +8,7 @@ use tairlock::{
 };
 use tokio::task::yield_now;
 
-use crate::{DECLINED, Log, Outcome, Runs, assert_unknown, next_caller};
+use crate::{DECLINED, Log, Outcome, Runs, assert_unknown, jobs::Jobs as _, next_caller};
 
 /// What happens beside the conflict of the first attempt.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -60,7 +60,7 @@ async fn only_the_retried_conflict_is_withdrawn() {
     ];
     for beside in cases {
         let (store, log, attempts) = (TestStore::new(), Log::start(), Runs::default());
-        let (client, once) = (&store.client(), store.client().once::<u32>("k"));
+        let (client, once) = (&store.client(), store.client().job::<u32>("k"));
         let sibling = async {
             match beside {
                 SiblingCommits => client.versioned("other").overwrite(&1).await,
@@ -96,7 +96,7 @@ fn blocking_conflict_counts_only_if_it_is_not_retried() {
         if attempts.add() == 1 { stock.compare_and_set(&0, 1) } else { stock.create(&0) }
     }
     let client = TestStore::new().client();
-    let seen = client.once("k").run(|attempt| {
+    let seen = client.job("k").run(|attempt| {
         take(&client, &Runs::default())?;
         attempt.clear_unknown();
         let after_retry = attempt.is_unknown();

@@ -5,11 +5,11 @@ use tairlock::{
     testing::{Fault, TestStore},
 };
 
-use crate::{DECLINED, ms, next_caller, run, secs};
+use crate::{DECLINED, jobs::Jobs as _, ms, next_caller, run, secs};
 
 /// Runs a body that fails after `in_body`.
 async fn decline(store: &TestStore, client: &Client, in_body: impl Fn()) {
-    let once = client.once::<u32>("k");
+    let once = client.job::<u32>("k");
     let ran = store.run(once.run(|_| async {
         in_body();
         Err(DECLINED)
@@ -23,7 +23,7 @@ async fn caller_retries_its_undo_through_a_short_outage() {
     store.inject(Fault::disconnected().during(Operation::Write));
     let inner = store.clone();
     let program = tokio::spawn(async move {
-        let once = inner.client().once::<u32>("k");
+        let once = inner.client().job::<u32>("k");
         let body = |_| async {
             inner.inject(Fault::outage());
             Err(DECLINED)

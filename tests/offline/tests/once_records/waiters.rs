@@ -6,7 +6,7 @@ use tairlock::{
     testing::{Fault, TestStore},
 };
 
-use crate::{Outcome, Runs, ms, run, secs};
+use crate::{Outcome, Runs, jobs::Jobs as _, ms, run, secs};
 
 #[tokio::test]
 async fn thousand_waiters_share_one_result_and_check_their_own_fingerprints() {
@@ -14,7 +14,7 @@ async fn thousand_waiters_share_one_result_and_check_their_own_fingerprints() {
     store.inject(Fault::slow(ms(30)).always());
     let call = |nth: u32| {
         let client = store.machine(if nth.is_multiple_of(2) { "a" } else { "b" });
-        let once = client.once("k").keep(secs(1)).fingerprint([u8::from(nth >= 990)]);
+        let once = client.job("k").keep(secs(1)).fingerprint([u8::from(nth >= 990)]);
         let runs = runs.clone();
         tokio::spawn(async move { once.run(|_| async { Outcome::Ok(runs.add()) }).await })
     };

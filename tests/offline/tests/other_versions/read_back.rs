@@ -10,6 +10,8 @@ use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use tairlock_sync::{Client, Codec, Error, Values};
 
+use crate::jobs::Jobs as _;
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 enum Delivery {
@@ -101,7 +103,7 @@ fn value_that_comes_back_is_written() {
 #[test]
 fn result_that_would_be_replayed_as_another_is_not_stored() {
     let client = Client::in_memory();
-    let once = client.once::<Delivery>("k").keep(std::time::Duration::from_secs(60));
+    let once = client.job::<Delivery>("k").keep(std::time::Duration::from_secs(60));
     let run = || once.run(|_| Ok::<_, Error>(Delivery::Locker { store: 1, pin: 2 }));
     // The work is done, so its own caller gets the result.
     assert_eq!(run().unwrap(), Delivery::Locker { store: 1, pin: 2 });

@@ -10,7 +10,7 @@ use tairlock_offline::world::{
     sleep_until, timeout,
 };
 
-use crate::ms;
+use crate::{jobs::Jobs as _, ms};
 
 pub(crate) const TTL: Duration = ms(130_000);
 const FAILOVER: Duration = ms(9_000);
@@ -121,7 +121,7 @@ enum End {
 /// Leaves the record of `k` with `end`. From then on, the replica misses the first operation that
 /// `is_lost`, and all later ones.
 async fn run(owner: &Machine, end: End, is_lost: fn(&Op) -> bool) {
-    let once = |machine: &Machine| machine.client.once::<u32>("k").ttl(TTL);
+    let once = |machine: &Machine| machine.client.job::<u32>("k").ttl(TTL);
     let body = |_| async {
         if end != End::Forgotten {
             cut_replica_before(is_lost);

@@ -5,6 +5,8 @@ use std::time::Duration;
 use tairlock::{Confirm, Error};
 use tairlock_offline::world::{Machine, server, simulate, sleep_until};
 
+use crate::jobs::Jobs as _;
+
 /// Returns whether a shutdown is clean after the replica has frozen during a run. Times are seconds.
 fn is_shutdown_clean(confirm: Confirm, ttl: u64, pause: u64) -> bool {
     let [ttl, pause, margin] = [ttl, pause, 10].map(Duration::from_secs);
@@ -15,7 +17,7 @@ fn is_shutdown_clean(confirm: Confirm, ttl: u64, pause: u64) -> bool {
             server(0, |it| it.replica_paused_until = pause);
             Ok::<_, Error>(7)
         };
-        assert_eq!(machine.client.once::<u32>("pay").ttl(ttl).run(body).await.unwrap(), 7);
+        assert_eq!(machine.client.job::<u32>("pay").ttl(ttl).run(body).await.unwrap(), 7);
         sleep_until(pause + margin).await;
         machine.client.shutdown(margin).await
     })

@@ -7,6 +7,7 @@ use tairlock::{Confirm, Error};
 use tairlock_offline::world::{Machine, now, server, simulate, sleep, sleep_until};
 
 use crate::{
+    jobs::Jobs as _,
     lost_releases::{TTL, cut_replica, is_locked, machines, machines_with, refuse_records},
     ms,
 };
@@ -23,7 +24,7 @@ async fn payments(size: usize, ttl: Duration, failover: Duration) -> u32 {
             sleep(ms(1_000)).await;
             Ok::<_, Error>("x".repeat(size))
         };
-        let once = machine.client.once::<String>("k").ttl(ttl).wait(2 * TTL);
+        let once = machine.client.job::<String>("k").ttl(ttl).wait(2 * TTL);
         once.rerun_unknown(true).run(body).await.expect("a result");
     };
     let fail_over = async {
@@ -69,7 +70,7 @@ async fn run_without_replica(owner: &Machine, result: Result<u32, Error>) -> Res
         cut_replica();
         result
     };
-    owner.client.once::<u32>("k").ttl(TTL).rerun_unknown(true).run(body).await
+    owner.client.job::<u32>("k").ttl(TTL).rerun_unknown(true).run(body).await
 }
 
 #[test]
@@ -107,7 +108,7 @@ fn closed_client_keeps_the_lock_until_its_result_is_back() {
         assert!(!owner.client.shutdown(ms(2_000)).await);
         assert!(is_locked(&other).await);
         server(0, |it| it.fail_over(ms(2_000)));
-        let duplicate = other.client.once::<u32>("k").wait(ms(20_000)).rerun_unknown(true);
+        let duplicate = other.client.job::<u32>("k").wait(ms(20_000)).rerun_unknown(true);
         assert_eq!(duplicate.run(|_| async { Ok::<_, Error>(8) }).await.expect("a replay"), 7);
         sleep(ms(1_000)).await;
         assert!(!is_locked(&other).await);

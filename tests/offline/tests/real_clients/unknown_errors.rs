@@ -6,7 +6,7 @@ use tairlock::{BackendErrorKind, Error};
 use tairlock_core::proto::Quorum;
 use tairlock_offline::world::{Machine, Setup, now, server, simulate};
 
-use crate::ms;
+use crate::{jobs::Jobs as _, ms};
 
 const WAIT: Duration = ms(3_600_000);
 
@@ -38,7 +38,7 @@ fn play(call: Call, trouble: Duration) -> (Result<(), Error>, u64) {
                     })
                     .await
             }
-            Call::Once => client.once("k").wait(WAIT).run(async |_| Ok(())).await,
+            Call::Once => client.job("k").wait(WAIT).run(async |_| Ok(())).await,
             Call::Campaign => client.election("k").campaign().await.map(drop),
         };
         (result, now().as_secs())

@@ -87,7 +87,12 @@ struct Till<T> {
 }
 
 impl<T: Clone + std::fmt::Display + Send + Sync + 'static> Till<T> {
-    #[tairlock::run_once(key = "pay:{self.name}:{order}", using = self.locks, on_cancel = finish_on_clone)]
+    #[tairlock::run_once(
+        key = "pay:{self.name}:{order}",
+        keep = "24h",
+        using = self.locks,
+        on_cancel = finish_on_clone
+    )]
     #[distributed_lock(key = "till", using = self.locks, ttl = TTL_SECONDS, wait = self.wait_secs)]
     #[allow(unused_qualifications)]
     async fn pay(&self, order: u32) -> Result<String, Error> {
@@ -112,7 +117,12 @@ trait Refunds: Send + Sync {
 
 #[async_trait::async_trait]
 impl Refunds for Till<&'static str> {
-    #[tairlock::run_once(key = "refund:{order}", using = self.locks, on_cancel = finish_on_clone)]
+    #[tairlock::run_once(
+        key = "refund:{order}",
+        keep = "24h",
+        using = self.locks,
+        on_cancel = finish_on_clone
+    )]
     async fn refund(&self, order: u32) -> Result<u32, Error> {
         sleep(secs(30)).await;
         Ok(self.charges.fetch_add(1, Relaxed) + order)

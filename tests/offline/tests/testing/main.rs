@@ -7,6 +7,8 @@ mod default_client;
 mod durations;
 mod faults;
 mod grants;
+#[path = "../../../src/jobs.rs"]
+mod jobs;
 mod messages;
 mod once;
 mod options;

@@ -13,12 +13,12 @@ use tairlock::{
     testing::{Fault, TestStore},
 };
 
-use crate::secs;
+use crate::{jobs::Jobs as _, secs};
 
 const RECORD: &str = "k:tairlock:once";
 
 async fn run(client: Client, result: u32) -> Result<u32, Error> {
-    client.once("k").run(|_| async move { Ok(result) }).await
+    client.job("k").run(|_| async move { Ok(result) }).await
 }
 
 #[track_caller]
@@ -34,7 +34,7 @@ async fn lost_messages_of_the_record_repeat_no_work() {
         lose_write(&store);
         let (in_body, counted) = (Arc::clone(&store), Arc::clone(&runs));
         let running = tokio::spawn(async move {
-            let once = in_body.client().once("k");
+            let once = in_body.client().job("k");
             once.run(|_| async {
                 lose_write(&in_body);
                 Ok::<_, Error>(counted.fetch_add(1, Ordering::SeqCst))
@@ -59,7 +59,7 @@ async fn body_does_not_run_unless_begun_is_recorded() {
 #[tokio::test]
 async fn result_that_cannot_be_recorded_is_returned_and_not_repeated() {
     let store = TestStore::new();
-    let once = store.client().once("k");
+    let once = store.client().job("k");
     let ran = once.run(|_| async {
         store.inject(Fault::refused(BackendErrorKind::Permission).during(Operation::Write));
         Ok::<_, Error>(1)
@@ -71,7 +71,7 @@ async fn result_that_cannot_be_recorded_is_returned_and_not_repeated() {
 #[tokio::test]
 async fn cancelled_run_stays_unknown_although_keep_is_short() {
     let store = TestStore::new();
-    let once = store.client().once::<u32>("k").keep(secs(1));
+    let once = store.client().job::<u32>("k").keep(secs(1));
     let running = tokio::spawn(async move { once.run(|_| pending::<Result<_, Error>>()).await });
     store.advance(secs(60)).await;
     running.abort();
@@ -82,7 +82,7 @@ async fn cancelled_run_stays_unknown_although_keep_is_short() {
 #[tokio::test]
 async fn run_that_loses_its_lease_still_stores_its_result() {
     let store = TestStore::new();
-    let once = store.client().once("k");
+    let once = store.client().job("k");
     let ran = once.run(|_| async {
         store.lose("k", LossReason::Expired);
         assert_unknown(run(store.machine("b"), 2).await);
@@ -101,7 +101,7 @@ async fn ambiguous_write_or_lost_lock_in_the_body_is_unknown() {
         Ok(1)
     }
     let store = TestStore::new();
-    let once = store.client().once("k");
+    let once = store.client().job("k");
     assert!(once.run(|_| lose_lock(&store)).await.unwrap_err().is_lost());
     assert_unknown(run(store.machine("b"), 2).await);
 
@@ -122,7 +122,7 @@ async fn write_in_an_inner_run_counts_for_the_outer_one() {
     let store = TestStore::new();
     let client = store.client();
     let _elsewhere = store.hold("stock");
-    let [outer, inner] = ["k", "inner"].map(|key| client.once::<u64>(key));
+    let [outer, inner] = ["k", "inner"].map(|key| client.job::<u64>(key));
     let failed = outer.run(|_| async {
         let version = inner.run(|_| async { client.versioned("debit").create(&30).await }).await?;
         client.lock("stock").wait(secs(0)).acquire().await.map(|_| version)

@@ -2,6 +2,8 @@
 
 use tairlock::{Client, Confirm, Error, Values, Versioned, testing::TestStore};
 
+use crate::jobs::Jobs as _;
+
 const BY_ONE: Confirm = Confirm::replicas(1);
 
 /// Returns a store with a replica, and a client whose runs need it.
@@ -40,7 +42,7 @@ async fn only_writes_of_the_body_through_its_client_inherit() {
         store.fail_over();
         Ok::<_, Error>(made_outside.read().await?.unwrap().value)
     };
-    assert_eq!(client.once("pay").run(body).await.unwrap(), 1);
+    assert_eq!(client.job("pay").run(body).await.unwrap(), 1);
     assert!(!survives(&store, made_outside).await.unwrap());
     assert!(!survives_under_a_lock(&store, &client).await.unwrap(), "a lock is no run");
 }
@@ -57,7 +59,7 @@ async fn any_enclosing_run_confirms_a_write() {
         [(BY_ONE, none, true), (none, BY_ONE, true), (none, none, false)]
     {
         let (store, client) = confirming(false);
-        let (outer, inner) = (client.once("a").confirm(outer), client.once("b").confirm(inner));
+        let (outer, inner) = (client.job("a").confirm(outer), client.job("b").confirm(inner));
         let survived = outer.run(|_| inner.run(|_| survives(&store, wallet(&client)))).await;
         assert_eq!(survived.unwrap(), expected);
     }
@@ -76,7 +78,7 @@ async fn own_option_wins_over_the_run_and_the_switch() {
         survives(&store, wallet(&client).confirm(none)).await
     };
     assert!(!store.run(writes()).await.unwrap());
-    assert!(!store.run(client.once("pay").run(|_| writes())).await.unwrap());
+    assert!(!store.run(client.job("pay").run(|_| writes())).await.unwrap());
 }
 
 #[tokio::test]
@@ -104,7 +106,7 @@ async fn single_attempt_that_changes_nothing_passes_another_writer_unless_the_sw
         other.create(&0).await.unwrap();
         let interfere =
             || futures_util::FutureExt::now_or_never(other.overwrite(&1)).unwrap().map(|_| 7);
-        let once = client.once::<i64>("order");
+        let once = client.job::<i64>("order");
         let run = once.run(|_| async {
             if is_multi_key {
                 Values::new(vec![own.clone()]).update(|_| interfere()).await

@@ -2,6 +2,8 @@
 
 mod confirm;
 mod inheritance;
+#[path = "../../../src/jobs.rs"]
+mod jobs;
 mod lost_writes;
 mod own_options;
 mod slots;

@@ -8,6 +8,7 @@ macro_rules! calls {
 
             use $krate::{Client, ClientBuilder, Confirm, Error, Values};
 
+            use crate::jobs::Jobs as _;
             use crate::settings::{CLIENT_TTL, LABEL, PREFIX, RETENTION, TIMEOUT, table::{Feature, Setting}};
 
             const TTL: Duration = Duration::from_secs(600);
@@ -73,7 +74,7 @@ macro_rules! calls {
                     Feature::MultiKeyUpdate => Values::new((value("stored"), value("a"))).update(|(n, _)| add(n))$($await)*,
                     Feature::GuardedUpdate => value("stored").guarded_by(guard.lease()).update(add)$($await)*,
                     Feature::FencedWrite => client.fenced("a").set(&1, 1)$($await)*,
-                    Feature::Once => client.once("a").run(|_| $($async)? { Ok(()) })$($await)*,
+                    Feature::Once => client.job("a").run(|_| $($async)? { Ok(()) })$($await)*,
                     Feature::Reconciliation => client.once::<()>("a").forget()$($await)*.map(drop),
                     Feature::HealthCheck => client.check_health(Duration::from_secs(5))$($await)*,
                     Feature::Request => unreachable!("a request goes through its layer"),

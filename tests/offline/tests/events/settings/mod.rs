@@ -23,6 +23,7 @@ use tairlock_core::{
 use crate::{
     body::Body,
     features::{Driver, request},
+    jobs::Jobs as _,
     outcome::Caller,
 };
 
@@ -46,7 +47,7 @@ async fn succeeds(
         let store = tairlock_sync::testing::TestStore::of_server(store.server());
         let client = store.machine_with("a", |it| blocking::configure(it, setting, is_set));
         let call = || Ok::<_, Error>(blocking::call(feature, &client, begin).is_ok());
-        let run = client.once("outer").confirm(confirm).ttl(RETENTION);
+        let run = client.job("outer").confirm(confirm).ttl(RETENTION);
         return store.run(|| if is_in_run { run.run(|_| call()) } else { call() }).unwrap();
     }
     let client = store.machine_with("a", |it| asynchronous::configure(it, setting, is_set));
@@ -59,7 +60,7 @@ async fn succeeds(
             Body::new(Clock::of_test(store.server().virtual_clock().clone()), Duration::ZERO);
         Ok(request(client.clone(), body).await == Caller::Success)
     });
-    let run = client.once("outer").confirm(confirm).ttl(RETENTION);
+    let run = client.job("outer").confirm(confirm).ttl(RETENTION);
     if is_in_run { store.run(run.run(|_| call)).await } else { store.run(call).await }.unwrap()
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tairlock::{Client, Error, Values};
 use tairlock_offline::world::{Faults, set_faults, sleep, spawn};
 
-use crate::ms;
+use crate::{jobs::Jobs as _, ms};
 
 /// The time that each [`Call`] has, unless it does not wait.
 const WAIT: Duration = ms(10_000);
@@ -53,7 +53,7 @@ impl Call {
                     sleep(ms(200)).await;
                     Ok(())
                 };
-                client.once(key).wait(WAIT).run(|_| charge).await
+                client.job(key).wait(WAIT).run(|_| charge).await
             }
             Self::Lock => hold(client.lock(key).wait(WAIT)).await,
             Self::TryLock => hold(client.lock(key).wait(Duration::ZERO)).await,

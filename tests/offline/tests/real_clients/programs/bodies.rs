@@ -19,7 +19,7 @@ use super::{
     requests,
     run::{Failed, Outcome, Run, cancellable},
 };
-use crate::ms;
+use crate::{jobs::Jobs as _, ms};
 
 /// A caller: its machine, and the runs that it is inside of, the innermost last.
 #[derive(Clone)]
@@ -51,7 +51,7 @@ impl Caller {
                 requests::send(idempotency, id, move || it.clone().handle(id, body.clone())).await
             }
             Form::Method => {
-                let once = self.client.once(id.to_string()).ttl(self.ttl);
+                let once = self.client.job(id.to_string()).ttl(self.ttl);
                 once.run(|attempt| self.run(id, attempt, &work.body)).await
             }
             Form::Finishing => finishing(it, id, body).await,
@@ -242,30 +242,44 @@ impl Drop for Told<'_> {
     }
 }
 
-#[run_once(key = "{id}", ttl = it.ttl, on_cancel = finish, attempt = attempt, using = it.client)]
+#[run_once(
+    key = "{id}",
+    keep = "24h",
+    ttl = it.ttl,
+    on_cancel = finish,
+    attempt = attempt,
+    using = it.client
+)]
 async fn finishing(it: Caller, id: u32, body: Step) -> Outcome {
     it.run(id, attempt, &body).await
 }
 
-#[run_once(key = "{id}", ttl = it.ttl, attempt = attempt, using = it.client)]
+#[run_once(key = "{id}", keep = "24h", ttl = it.ttl, attempt = attempt, using = it.client)]
 #[distributed_lock(key = "customer", ttl = it.ttl, using = it.client)]
 async fn over_lock(it: &Caller, id: u32, body: &Step) -> Outcome {
     it.run(id, attempt, body).await
 }
 
-#[run_once(key = "{id}", ttl = it.ttl, on_cancel = finish, attempt = attempt, using = it.client)]
+#[run_once(
+    key = "{id}",
+    keep = "24h",
+    ttl = it.ttl,
+    on_cancel = finish,
+    attempt = attempt,
+    using = it.client
+)]
 #[distributed_lock(key = "customer", ttl = it.ttl, using = it.client)]
 async fn finishing_over_lock(it: Caller, id: u32, body: Step) -> Outcome {
     it.run(id, attempt, &body).await
 }
 
-#[run_once(key = "{id}", ttl = it.ttl, attempt = attempt, using = it.client)]
+#[run_once(key = "{id}", keep = "24h", ttl = it.ttl, attempt = attempt, using = it.client)]
 #[optimistic_retry(key = "account:0", default = Vec::new(), using = it.client)]
 async fn over_update(#[value] list: &mut Vec<usize>, it: &Caller, id: u32) -> Outcome {
     it.compute(id, &attempt, list).await
 }
 
-#[run_once(key = "{id}", ttl = it.ttl, attempt = attempt, using = it.client)]
+#[run_once(key = "{id}", keep = "24h", ttl = it.ttl, attempt = attempt, using = it.client)]
 #[distributed_lock(key = "customer", ttl = it.ttl, using = it.client)]
 #[optimistic_retry(key = "account:0", default = Vec::new(), using = it.client)]
 async fn over_lock_and_update(#[value] list: &mut Vec<usize>, it: &Caller, id: u32) -> Outcome {
@@ -273,7 +287,7 @@ async fn over_lock_and_update(#[value] list: &mut Vec<usize>, it: &Caller, id: u
 }
 
 #[expect(deprecated, reason = "this order is slow, and must still be safe")]
-#[run_once(key = "{id}", ttl = it.ttl, attempt = attempt, using = it.client)]
+#[run_once(key = "{id}", keep = "24h", ttl = it.ttl, attempt = attempt, using = it.client)]
 #[optimistic_retry(key = "account:0", default = Vec::new(), using = it.client)]
 #[distributed_lock(key = "customer", ttl = it.ttl, using = it.client)]
 async fn over_update_and_lock(#[value] list: &mut Vec<usize>, it: &Caller, id: u32) -> Outcome {

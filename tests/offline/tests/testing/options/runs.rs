@@ -10,6 +10,7 @@ use super::api::{
     testing::TestStore,
 };
 use crate::{
+    jobs::Jobs as _,
     options::{BY_ONE, confirmed_ttl},
     secs,
 };
@@ -53,12 +54,24 @@ functions! {
         Err(Error::Closed)
     }
 
-    #[run_once(key = "k", rerun_unknown = reruns, attempt = attempt, using = store.client())]
+    #[run_once(
+        key = "k",
+        keep = "24h",
+        rerun_unknown = reruns,
+        attempt = attempt,
+        using = store.client()
+    )]
     fn with_reruns(store: &TestStore, reruns: bool) -> Result<(), Error> {
         call!(break_off(attempt))
     }
 
-    #[run_once(key = "k", rerun_unknown_after = AGE, attempt = attempt, using = store.client())]
+    #[run_once(
+        key = "k",
+        keep = "24h",
+        rerun_unknown_after = AGE,
+        attempt = attempt,
+        using = store.client()
+    )]
     fn with_late_reruns(store: &TestStore) -> Result<(), Error> {
         call!(break_off(attempt))
     }
@@ -69,7 +82,7 @@ async fn run_obeys_its_options() {
     for way in WAYS {
         let store = TestStore::new();
         store.set_replicas(1);
-        let once = store.client().once("k").ttl(TTL).max_hold(MAX_HOLD).keep(KEEP).confirm(BY_ONE);
+        let once = store.client().job("k").ttl(TTL).max_hold(MAX_HOLD).keep(KEEP).confirm(BY_ONE);
         let run = async |order: &str| match way {
             Way::Builder => call!(once.clone().fingerprint(order).run(|it| work(&store, it))),
             Way::Attribute => call!(with_options(&store, order)),
@@ -90,7 +103,7 @@ async fn unknown_outcome_is_rerun_only_on_request() {
     for way in WAYS {
         let store = TestStore::new();
         let run = async |reruns| match way {
-            Way::Builder => call!(store.client().once("k").rerun_unknown(reruns).run(break_off)),
+            Way::Builder => call!(store.client().job("k").rerun_unknown(reruns).run(break_off)),
             Way::Attribute => call!(with_reruns(&store, reruns)),
         };
         run(false).await.unwrap_err();
@@ -105,7 +118,7 @@ async fn unknown_outcome_is_listed_and_rerun_only_at_its_age() {
         let store = TestStore::new();
         let client = store.client();
         let run = async || match way {
-            Way::Builder => call!(client.once("k").rerun_unknown_after(AGE).run(break_off)),
+            Way::Builder => call!(client.job("k").rerun_unknown_after(AGE).run(break_off)),
             Way::Attribute => call!(with_late_reruns(&store)),
         };
         run().await.unwrap_err();
@@ -121,7 +134,7 @@ async fn unknown_outcome_is_listed_and_rerun_only_at_its_age() {
 #[tokio::test]
 async fn reconciliation_of_an_earlier_run_spares_the_next() {
     let store = TestStore::new();
-    let once = store.client().once("k");
+    let once = store.client().job("k");
     call!(once.run(break_off)).unwrap_err();
     let status = call!(once.status());
     let Ok(OnceStatus::Unknown { run, .. }) = status else { panic!("{status:?}") };
@@ -138,7 +151,7 @@ async fn reconciliation_of_an_earlier_run_spares_the_next() {
 #[tokio::test]
 async fn listed_run_has_its_age_and_is_resolved_once() {
     let store = TestStore::new();
-    let once = store.client().once("k");
+    let once = store.client().job("k");
     call!(once.run(break_off)).unwrap_err();
     call!(store.advance(AGE));
     let page = call!(store.client().unknown_runs::<()>("*").next_page()).unwrap().unwrap();
@@ -155,7 +168,7 @@ async fn listed_run_has_its_age_and_is_resolved_once() {
 async fn run_in_single_steps_stores_its_result() {
     const RECORD: &str = "k:tairlock:once";
     let client = TestStore::new().client();
-    let once = client.once::<u64>("k").keep(KEEP);
+    let once = client.job::<u64>("k").keep(KEEP);
     let lock = client.lock("k");
     let Ok(Start::Begun(run)) = call!(once.start(&lock)) else { panic!("the work is new") };
     assert_eq!(call!(run.finish(Ok::<_, Error>(7))).unwrap(), 7);

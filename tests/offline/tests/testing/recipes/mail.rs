@@ -18,7 +18,7 @@ async fn send_report(day: u64) -> Result<()> {
     send_mail(day).await
 }
 
-#[run_once(key = "report:{day}")]
+#[run_once(key = "report:{day}", keep = "7d")]
 async fn send_without_mark(day: u64) -> Result<()> {
     send_mail(day).await
 }

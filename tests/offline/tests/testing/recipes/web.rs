@@ -186,7 +186,13 @@ fn request_that_is_rerun_meets_the_ordinary_events() {
 }
 
 /// Like the tutorial's payment, this finishes a run that was cut off. Its error must be tairlock's.
-#[run_once(key = "payment:{order}", using = locks, rerun_unknown = true, on_cancel = finish)]
+#[run_once(
+    key = "payment:{order}",
+    keep = "7d",
+    using = locks,
+    rerun_unknown = true,
+    on_cancel = finish
+)]
 async fn charge(locks: Client, order: u64) -> Result<String, tairlock::Error> {
     let key = tairlock::Key::new(b"bank")?;
     if !outside::with_ledger(|ledger| ledger.effects.contains(&order)) {

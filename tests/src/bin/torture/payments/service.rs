@@ -145,27 +145,49 @@ fn key(payment: u64) -> String {
 }
 
 impl Service {
-    #[run_once(key = key(payment), ttl = self.ttl, wait = self.wait, rerun_unknown = self.reruns(), using = self.books.client)]
+    #[run_once(
+        key = key(payment),
+        keep = "24h",
+        ttl = self.ttl,
+        wait = self.wait,
+        rerun_unknown = self.reruns(),
+        using = self.books.client
+    )]
     async fn pay(&self, payment: u64) -> Result<String, Failure> {
         self.call_bank(payment).await
     }
 
-    #[run_once(key = key(payment), ttl = self.ttl, wait = self.wait, rerun_unknown = self.reruns(), on_cancel = finish, using = self.books.client)]
+    #[run_once(
+        key = key(payment),
+        keep = "24h",
+        ttl = self.ttl,
+        wait = self.wait,
+        rerun_unknown = self.reruns(),
+        on_cancel = finish,
+        using = self.books.client
+    )]
     async fn pay_to_the_end(&'static self, payment: u64) -> Result<String, Failure> {
         self.call_bank(payment).await
     }
 
-    #[run_once(key = key(payment), ttl = self.ttl, wait = self.wait, rerun_unknown = self.reruns(), using = self.books.blocking)]
+    #[run_once(
+        key = key(payment),
+        keep = "24h",
+        ttl = self.ttl,
+        wait = self.wait,
+        rerun_unknown = self.reruns(),
+        using = self.books.blocking
+    )]
     fn pay_blocking(&self, payment: u64) -> Result<String, Failure> {
         self.call_bank_blocking(payment)
     }
 
-    #[run_once(key = key(payment), using = self.books.client)]
+    #[run_once(key = key(payment), keep = "24h", using = self.books.client)]
     async fn pay_plainly(&self, payment: u64) -> Result<String, Failure> {
         self.call_bank(payment).await
     }
 
-    #[run_once(key = key(payment), using = self.books.blocking)]
+    #[run_once(key = key(payment), keep = "24h", using = self.books.blocking)]
     fn pay_plainly_blocking(&self, payment: u64) -> Result<String, Failure> {
         self.call_bank_blocking(payment)
     }
