@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::Result;
 use tairlock::{Client, run_once};
 
-// After an `Err`, the next caller runs the job again. That suits an export, but not a payment.
-#[run_once(key = "export:{day}", keep = "7d", on_cancel = finish)]
+// An export may be repeated after an `Err`. A mail would need `on_error = unknown`.
+#[run_once(key = "export:{day}", keep = "7d", on_error = retry, on_cancel = finish)]
 async fn export_orders(day: u64) -> Result<String> {
     println!("exporting the orders of day {day}");
     tokio::time::sleep(Duration::from_millis(100)).await;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use tairlock::DefaultCodec;
+use tairlock::{DefaultCodec, OnError};
 
 /// The time for which a job's result is stored.
 const KEEP: Duration = Duration::from_secs(24 * 60 * 60);
@@ -15,7 +15,7 @@ pub trait Jobs {
     /// The driver's `Once`.
     type Once<T>;
 
-    /// Returns the work of `key`, whose result is stored for a day.
+    /// Returns the work of `key`, whose result is stored for a day, and whose errors are retried.
     fn job<T: DefaultCodec>(&self, key: impl AsRef<[u8]>) -> Self::Once<T>;
 }
 
@@ -25,7 +25,7 @@ macro_rules! jobs {
             type Once<T> = $krate::Once<T>;
 
             fn job<T: DefaultCodec>(&self, key: impl AsRef<[u8]>) -> Self::Once<T> {
-                self.once(key).keep(KEEP)
+                self.once(key).keep(KEEP).on_error(OnError::Retry)
             }
         }
     )*};

@@ -115,7 +115,7 @@ records!(
 );
 records!(
     #[expect(deprecated)]
-    #[run_once(key = "k", keep = "24h")]
+    #[run_once(key = "k", keep = "24h", on_error = retry)]
     #[instrument]
     below_run
 );
@@ -131,7 +131,7 @@ records!(
 );
 records!(
     #[instrument(err, ret)]
-    #[run_once(key = "k", keep = "24h")]
+    #[run_once(key = "k", keep = "24h", on_error = retry)]
     above_run
 );
 records!(
@@ -206,14 +206,14 @@ mod beside_unit_structs {
     struct Service;
 
     impl Service {
-        #[run_once(key = "run", keep = "24h", on_cancel = finish_on_clone)]
+        #[run_once(key = "run", keep = "24h", on_error = retry, on_cancel = finish_on_clone)]
         #[distributed_lock(key = "lock")]
         #[optimistic_retry(key = "value")]
         async fn stacked(&self, #[value] n: &mut u8) -> Done {
             Ok(())
         }
 
-        #[run_once(key = "run", keep = "24h")]
+        #[run_once(key = "run", keep = "24h", on_error = retry)]
         #[distributed_lock(keys = ["a", "b"])]
         #[optimistic_retry]
         fn blocking() -> Done {

@@ -150,7 +150,7 @@ fn clippy_checks_the_body() {
                 let limit = (self.0.unwrap_or(1));
                 Ok(limit + self.0.unwrap())
             }
-            #[tairlock::run_once(key = \"a\", keep = \"24h\", on_cancel = finish_on_clone)]
+            #[tairlock::run_once(key = \"a\", keep = \"24h\", on_error = retry, on_cancel = finish_on_clone)]
             pub async fn once(&self) -> Result<u8, tairlock::Error> {
                 Ok(self.0.unwrap())
             }

@@ -26,7 +26,7 @@ impl<T> Service<T> {
         Ok(n)
     }
 
-    #[run_once(key = "run", keep = "24h")]
+    #[run_once(key = "run", keep = "24h", on_error = retry)]
     pub async fn once(n: u8) -> Count {
         if n > 1 {
             return Ok(0); // untested
@@ -34,7 +34,7 @@ impl<T> Service<T> {
         Ok(n)
     }
 
-    #[run_once(key = "run", keep = "24h")]
+    #[run_once(key = "run", keep = "24h", on_error = retry)]
     pub fn once_blocking(n: u8) -> Count {
         if n > 1 {
             return Ok(0); // untested
@@ -74,7 +74,7 @@ impl<T> Service<T> {
         Ok(n)
     }
 
-    #[run_once(key = "run", keep = "24h", on_cancel = finish)]
+    #[run_once(key = "run", keep = "24h", on_error = retry, on_cancel = finish)]
     #[distributed_lock(key = "lock")]
     #[optimistic_retry(key = "value", default = 0)]
     pub async fn stacked(#[value] _value: &mut u8, n: u8) -> Count {

@@ -122,7 +122,7 @@ async fn callback(
 }
 
 #[distributed_lock(key = "{id}")]
-#[run_once(key = "o:{id}", keep = "24h")]
+#[run_once(key = "o:{id}", keep = "24h", on_error = retry)]
 #[optimistic_retry(key = "v:{id}")]
 async fn stacked(#[value] n: &mut u8, Job { id, .. }: Job<String>) -> Output {
     Ok(id)
@@ -138,7 +138,7 @@ async fn finish_borrowed(Job { id, .. }: Job<&str>) -> Output {
     Ok(id)
 }
 
-#[run_once(key = "{id}", keep = "24h", on_cancel = finish)]
+#[run_once(key = "{id}", keep = "24h", on_error = retry, on_cancel = finish)]
 async fn finish_generic<Body: Send + Unpin>(Job { id, .. }: Job<Body>) -> Output {
     Ok(id)
 }
@@ -284,6 +284,7 @@ impl Service<String> {
     #[run_once(
         key = "{id}",
         keep = "24h",
+        on_error = retry,
         on_cancel = finish,
         or_else = { let id = id.clone(); move |_| Err(id) }
     )]
@@ -330,7 +331,7 @@ async fn of_integers(Claims { user, .. }: Claims) -> Output {
     Ok(0)
 }
 
-#[run_once(key = "{start}", keep = "24h", on_cancel = finish)]
+#[run_once(key = "{start}", keep = "24h", on_error = retry, on_cancel = finish)]
 async fn of_a_range(std::ops::Range { start, .. }: std::ops::Range<u8>) -> Output {
     Ok(start)
 }
@@ -351,7 +352,7 @@ async fn with_or_else(Job { id, .. }: Job<String>) -> Output {
     Ok(id)
 }
 
-#[run_once(key = "k", keep = "24h")]
+#[run_once(key = "k", keep = "24h", on_error = retry)]
 async fn once(Job { id, .. }: Job<String>) -> Output {
     Ok(id)
 }

@@ -97,7 +97,7 @@ impl Client for Once {
     async fn call(&self, key: &str, _: &mut Section) -> Result<()> {
         let number = self.1.as_ref().map_or(0, |count| count.fetch_add(1, Ordering::Relaxed));
         let once = self.0.once::<u64>(format!("{key}:{number}"));
-        let once = once.keep(Duration::from_secs(24 * 60 * 60));
+        let once = once.keep(Duration::from_secs(24 * 60 * 60)).on_error(tairlock::OnError::Retry);
         once.run(|_| async move { Ok(number) }).await.map(drop)
     }
 }

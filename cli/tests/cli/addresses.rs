@@ -153,7 +153,7 @@ fn listing_ignores_a_stray_sentinel() {
 fn quoted_prefix_is_reported_and_keeps_its_bytes() {
     let (server, cli) = server();
     let mut command = Command::new(TAIRLOCK);
-    command.args(["run", "job", "--once", "--keep=1d", "true"]);
+    command.args(["run", "job", "--once", "--keep=1d", "--on-error=retry", "true"]);
     let ran = cli
         .prepare(&mut command)
         .env("TAIRLOCK_PREFIX", "\"shop:\"")

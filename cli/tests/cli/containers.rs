@@ -34,7 +34,8 @@ fn output_in(cli: &Cli, namespaces: &str, script: &str) -> Output {
 
 #[track_caller]
 fn assert_next_call_runs(cli: &Cli) {
-    let next = cli.output(&["run", "job", "--once", "--keep=1d", "echo", "ran"]);
+    let next =
+        cli.output(&["run", "job", "--once", "--keep=1d", "--on-error=retry", "echo", "ran"]);
     assert_eq!((next.code, &*next.stdout), (Some(0), "ran\n"), "{next:?}");
     assert_eq!(cli.output(&["forget", "job"]).code, Some(0));
 }
@@ -123,7 +124,7 @@ fn stop_signals_of_images_reach_the_command() {
 #[test]
 fn process_group_outside_of_the_namespace_is_kept() {
     let (_server, cli) = server();
-    let script = r#""$0" run job --once --keep=1d -- cut -d ' ' -f 5 /proc/self/stat; exit"#;
+    let script = r#""$0" run job --once --keep=1d --on-error=retry -- cut -d ' ' -f 5 /proc/self/stat; exit"#;
     let ended = output_in(&cli, "--map-root-user --pid --kill-child --mount-proc", script);
     assert_eq!((ended.code, &*ended.stdout, &*ended.stderr), (Some(0), "0\n", ""));
 }
@@ -146,7 +147,7 @@ fn unreadable_program_runs_its_command_with_its_input() {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
     let copy = folder.path().join("tairlock");
     let script = format!(
-        "install -m 111 \"$0\" '{0}' && echo input | '{0}' run --once --keep=1d job cat",
+        "install -m 111 \"$0\" '{0}' && echo input | '{0}' run --once --keep=1d --on-error=retry job cat",
         copy.display()
     );
     // Root could read it anyway.
@@ -210,6 +211,7 @@ fn command_that_never_started_leaves_no_unknown_outcome() {
             "job",
             "--once",
             "--keep=1d",
+            "--on-error=retry",
             "--unknown-codes",
             "126,127",
             program,
@@ -222,12 +224,16 @@ fn command_that_never_started_leaves_no_unknown_outcome() {
     for (call, errno) in
         [(libc::SYS_sendmsg, libc::EPERM), (libc::SYS_recvmsg, libc::EPERM), (libc::SYS_getppid, 0)]
     {
-        let ended =
-            output_without(&cli, call, errno, &["run", "job", "--once", "--keep=1d", "echo"]);
+        let ended = output_without(
+            &cli,
+            call,
+            errno,
+            &["run", "job", "--once", "--keep=1d", "--on-error=retry", "echo"],
+        );
         assert_eq!((ended.code, &*ended.stdout), (Some(125), ""), "{ended:?}");
         assert_next_call_runs(&cli);
     }
-    let run = "\"$0\" run job --once --keep=1d echo";
+    let run = "\"$0\" run job --once --keep=1d --on-error=retry echo";
     for (namespaces, before, cause) in [
         ("--map-root-user", r#"$(ldd "$0" | grep -o '/[^ ]*/ld[^ ]*')"#, "dynamic loader"),
         ("--map-root-user --mount", "mount -t tmpfs none /proc &&", "/proc is missing"),
@@ -247,11 +253,15 @@ fn command_that_dies_with_its_watchdog_leaves_an_unknown_outcome() {
         "job",
         "--once",
         "--keep=1d",
+        "--on-error=retry",
         "-c",
         "kill -KILL $PPID; exec sleep 600",
     ]);
     assert!(ended.code == Some(125) && ended.stderr.contains("was killed"), "{ended:?}");
-    assert_eq!(cli.output(&["run", "job", "--once", "--keep=1d", "true"]).code, Some(122));
+    assert_eq!(
+        cli.output(&["run", "job", "--once", "--keep=1d", "--on-error=retry", "true"]).code,
+        Some(122)
+    );
 }
 
 /// Starts the program as process 1. Its lines include those of its standard error.

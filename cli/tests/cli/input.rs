@@ -74,7 +74,7 @@ fn messages_name_flags() {
         ("job --max-hold 2 --ttl 30", "--max-hold is shorter than --ttl: 2s and 30s"),
         ("job --min-hold 25d", "--min-hold is too long: 25days"),
         ("job --timeout 0", "--timeout is zero"),
-        ("job --once --keep 0", "--keep is out of range: 0s"),
+        ("job --once --keep 0 --on-error=retry", "--keep is out of range: 0s"),
         ("job --confirm 0", "--confirm is 0"),
         (
             "job --confirm 1 --confirm-timeout 11",

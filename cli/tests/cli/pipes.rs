@@ -48,7 +48,10 @@ fn closed_pipe_changes_no_exit_code() {
 fn closed_pipe_ends_no_work() {
     let (_server, cli) = server();
     for key in ["a", "b", "c"] {
-        assert_eq!(cli.output(&["run", key, "--once", "--keep=1d", "true"]).code, Some(0));
+        assert_eq!(
+            cli.output(&["run", key, "--once", "--keep=1d", "--on-error=retry", "true"]).code,
+            Some(0)
+        );
     }
     assert_eq!(exit_code(start_unread(&cli, "forget a b c")), Some(0));
     assert_eq!(cli.output(&["ls", "--once", "--json"]).stdout, "");
@@ -68,10 +71,22 @@ fn closed_pipe_ends_no_work() {
 fn failure_behind_a_closed_pipe_is_an_unknown_outcome() {
     let (_server, cli) = server();
     for (command, code, next) in [("false", 1, 122), ("true", 0, 0), ("/no/such/program", 127, 9)] {
-        let first = start_unread(&cli, &format!("run --once --keep=1d {command} {command}"));
+        let first = start_unread(
+            &cli,
+            &format!("run --once --keep=1d --on-error=retry {command} {command}"),
+        );
         assert_eq!(exit_code(first), Some(code));
         assert_eq!(
-            cli.output(&["run", "--once", "--keep=1d", command, "-c", "exit 9"]).code,
+            cli.output(&[
+                "run",
+                "--once",
+                "--keep=1d",
+                "--on-error=retry",
+                command,
+                "-c",
+                "exit 9"
+            ])
+            .code,
             Some(next)
         );
     }

@@ -38,10 +38,14 @@ fn colours_need_a_terminal_and_respect_no_color() {
 #[test]
 fn skipped_job_and_missing_prefix_are_mentioned_to_a_person_only() {
     let (_server, cli) = server();
-    assert_eq!(cli.output(&["run", "job", "--once", "--keep=1d", "true"]).code, Some(0));
-    for (line, hint) in
-        [("run job --once --keep=1d true", "has already succeeded"), ("inspect other", "--prefix")]
-    {
+    assert_eq!(
+        cli.output(&["run", "job", "--once", "--keep=1d", "--on-error=retry", "true"]).code,
+        Some(0)
+    );
+    for (line, hint) in [
+        ("run job --once --keep=1d --on-error=retry true", "has already succeeded"),
+        ("inspect other", "--prefix"),
+    ] {
         let shown = cli.output_of(&mut in_terminal(&format!("{TAIRLOCK} --timeout 30 {line}")));
         assert!(shown.stdout.contains(hint), "{shown:?}");
         assert_eq!(cli.output(&line.split(' ').collect::<Vec<_>>()).stderr, "");

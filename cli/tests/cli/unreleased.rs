@@ -25,9 +25,10 @@ fn end(mut job: Program) -> String {
 #[test]
 fn lock_that_an_outage_leaves_behind_is_reported_without_the_wait_for_records() {
     let (server, direct) = server();
-    for (key, flags) in
-        [("plain", &[][..]), ("once", &["--once", "--keep=1d", "--record-wait", "forever"])]
-    {
+    for (key, flags) in [
+        ("plain", &[][..]),
+        ("once", &["--once", "--keep=1d", "--on-error=retry", "--record-wait", "forever"]),
+    ] {
         let proxy = Proxy::start(server.addr()).expect("a proxy");
         let job = start(&Cli::new(&proxy.url()), key, flags);
         proxy.refuse(true);

@@ -34,6 +34,12 @@ pub enum ConfigError {
          `.keep(Duration::from_secs(30 * 86_400))`, or write `.keep(Expiry::LONGEST)` for ever"
     )]
     MissingKeep,
+    /// A run does not say what an `Err` of its body means, and allows no rerun.
+    #[error(
+        "`on_error` is missing; write `.on_error(OnError::Unknown)` if the body can fail after its \
+         effect, as on a timeout, or `.on_error(OnError::Retry)` if the next caller may run it again"
+    )]
+    MissingOnError,
     /// The key of a run contains `%_`, which stands for an empty value, or ends in a single `:`.
     #[error(
         "the key `{key}` has an empty value (`%_`, or a `:` at its end), so all such runs would \

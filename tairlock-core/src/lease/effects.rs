@@ -21,6 +21,8 @@ pub(crate) struct Effects {
     pub(crate) failed_calls: usize,
     /// Whether the body says that it may have done the work. The body can withdraw this.
     pub(crate) is_marked_by_body: bool,
+    /// Whether `on_error` says so of every body that has begun. The body can withdraw this too.
+    pub(crate) is_marked_by_option: bool,
     /// Whether the library has seen that the work may be done. Nothing withdraws this.
     pub(crate) is_marked_by_library: bool,
     /// Whether an attribute below `#[run_once]` has made up the result, by `on_busy = skip` or by `or_else`.
@@ -57,6 +59,8 @@ impl Effects {
             Some("a write of a value has committed, and a call of tairlock has failed")
         } else if self.is_marked_by_body {
             Some("the body has called `mark_unknown`")
+        } else if self.is_marked_by_option && !matches!(self.phase, Phase::Waiting) {
+            Some("`on_error` is `unknown`")
         } else if self.is_once && self.has_uncleared_commit {
             Some(
                 "a write of a value has committed; if the body may repeat it, call `clear_unknown`",

@@ -9,7 +9,7 @@ use crate::{Codec, DefaultCodec, Error, scope::effects::reported, telemetry::log
 #[diagnostic::on_unimplemented(
     message = "a function under `#[run_once]` must return a `Result`",
     label = "this type does not say whether the work was done",
-    note = "return `Result<T, E>`: an `Ok` is stored, and an `Err` lets the next caller run the body"
+    note = "return `Result<T, E>`: an `Ok` is stored, and an `Err` is not"
 )]
 pub trait RunOutput<T>: Sized {
     /// The conversions between this type and the stored result.

@@ -27,20 +27,23 @@ impl OnceAttempt {
 
     /// Says that the body may run again, because it has done nothing, or has undone its writes.
     ///
-    /// It withdraws [`mark_unknown`](Self::mark_unknown), and the mark of **every** write that has
+    /// It withdraws [`mark_unknown`](Self::mark_unknown), the mark of
+    /// [`OnError::Unknown`](super::OnError::Unknown), and that of **every** write that has
     /// committed so far. The outcome stays unknown in [the other cases](Self::is_unknown), and if
     /// it is that of an [earlier run](Self::is_rerun).
     pub fn clear_unknown(&self) {
         self.lease.with_effects(|effects| {
             effects.is_marked_by_body = false;
+            effects.is_marked_by_option = false;
             effects.has_uncleared_commit = false;
         });
     }
 
     /// Returns whether an `Err` leaves the outcome of this run unknown.
     ///
-    /// That is so after [`mark_unknown`](Self::mark_unknown), and after a write of a value has
-    /// committed, even in an inner run. [`clear_unknown`](Self::clear_unknown) withdraws both, but
+    /// That is so with [`OnError::Unknown`](super::OnError::Unknown), after
+    /// [`mark_unknown`](Self::mark_unknown), and after a write of a value has
+    /// committed, even in an inner run. [`clear_unknown`](Self::clear_unknown) withdraws these, but
     /// none of the following. The library sees no task or thread that the body has spawned.
     ///
     /// - A write of a value ends in [`Error::MaybeCommitted`](crate::Error::MaybeCommitted), is still unanswered, or is dropped when

@@ -12,6 +12,7 @@
 
 mod attempt;
 mod local;
+mod on_error;
 mod options;
 mod page;
 mod record;
@@ -21,6 +22,7 @@ mod status;
 
 pub use attempt::OnceAttempt;
 pub(crate) use local::{LocalRecord, LocalRecords};
+pub use on_error::OnError;
 pub use options::OnceOptions;
 pub use page::UnknownPage;
 pub use record::{OnceRecord, RECORD_SUFFIX};

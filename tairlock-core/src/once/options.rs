@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
-use super::rerun::Rerun;
+use super::{on_error::OnError, rerun::Rerun};
 use crate::{ConfigError, Expiry};
 
 /// The least time for which the record *begun* is stored.
@@ -15,6 +15,8 @@ const LEAST_BEGUN_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 pub struct OnceOptions {
     /// The time for which a result is stored, if the program has set one.
     pub keep: Option<Duration>,
+    /// What an `Err` of the body means, if the program has said so.
+    pub on_error: Option<OnError>,
     /// Whether a run whose outcome is unknown may be repeated.
     pub reruns: bool,
     /// The age from which such a run may be repeated.
@@ -38,6 +40,9 @@ impl OnceOptions {
     pub(crate) const fn check_choices(&self) -> Result<(), ConfigError> {
         if self.keep.is_none() {
             return Err(ConfigError::MissingKeep);
+        }
+        if self.on_error.is_none() && matches!(self.rerun(), Rerun::Never) {
+            return Err(ConfigError::MissingOnError);
         }
         Ok(())
     }

@@ -23,6 +23,7 @@ option_table! {
     // name               value    an example                       also known as
     "key"     key:     Key,     "key = \"invoice:{id}\"",        ["id", "resource", "lock"];
     "keep"    keep:    Keep,    "keep = \"24h\"",                ["expire", "expire_after", "expiry", "retention", "cache", "time"];
+    "on_error" on_error: OnError, "on_error = unknown",          ["on_err", "on_failure", "errors"];
     "wait"    wait:    Wait,    "wait = \"30s\"",                ["timeout", "wait_time", "max_wait"];
     "ttl"     ttl:     Ttl,     "ttl = 30",                      ["lease_time"];
     "rerun_unknown" rerun_unknown: Flag, "rerun_unknown = true", ["rerun", "retry", "on_unknown", "on_incomplete"];
@@ -31,7 +32,7 @@ option_table! {
     "confirm" confirm: ConfirmOption, "confirm = Confirm::connected_of(2)", ["replicas", "replicated", "durable"];
     "max_hold" max_hold: MaxHold, "max_hold = \"5m\"",           ["max_time", "limit", "at_most"];
     "on_cancel" on_cancel: OnCancel, "on_cancel = finish",       ["on_drop", "cancel", "spawn", "detach"];
-    "or_else" or_else: OrElse,  "or_else = |error| Err(503)",    ["on_error", "fallback", "otherwise"];
+    "or_else" or_else: OrElse,  "or_else = |error| Err(503)",    ["fallback", "otherwise"];
     "name"    name:    Name,    "name = \"payment\"",            ["label", "span", "metric"];
     "on_busy" on_busy: OnBusy,  "on_busy = skip",                ["skip", "if_busy", "skip_if_busy"];
     "codec"   codec:   Codec,   "codec = text",                  ["format", "encoding", "serde", "encode"];
@@ -63,6 +64,39 @@ impl OptionValue for Keep {
 
     fn user_tokens(&self) -> TokenStream {
         self.0.as_ref().map(Time::user_tokens).unwrap_or_default()
+    }
+}
+
+/// `on_error`: a setter.
+pub(crate) enum OnError {
+    Retry,
+    Unknown,
+}
+
+impl OnError {
+    /// Returns the value as an expression.
+    pub(super) fn expr(&self, private: &TokenStream) -> TokenStream {
+        match self {
+            Self::Retry => quote!(#private::OnError::Retry),
+            Self::Unknown => quote!(#private::OnError::Unknown),
+        }
+    }
+}
+
+impl OptionValue for OnError {
+    fn parse(input: ParseStream<'_>) -> Result<Self> {
+        let message = "`on_error` is `retry` (the next caller runs the body again) or `unknown` (the \
+                       work may have been done); `or_else` turns an error of tairlock into a result";
+        let span = input.span();
+        match input.parse::<Ident>() {
+            Ok(word) if word == "retry" => Ok(Self::Retry),
+            Ok(word) if word == "unknown" => Ok(Self::Unknown),
+            _ => Err(Error::new(span, message)),
+        }
+    }
+
+    fn setter_argument(&self, private: &TokenStream) -> Option<TokenStream> {
+        Some(self.expr(private))
     }
 }
 

@@ -27,6 +27,15 @@ pub(crate) fn success_type(result: &Type) -> Option<&Type> {
     arguments_of(path.path.segments.last()?).first().copied()
 }
 
+/// Returns whether `result` is written as a `Result<T, Infallible>`.
+pub(crate) fn is_infallible(result: &Type) -> bool {
+    let arguments = type_arguments(result, &["Result"]);
+    let Some(Type::Path(error)) = arguments.get(1).copied().map(without_groups) else {
+        return false;
+    };
+    error.path.segments.last().is_some_and(|name| name.ident == "Infallible")
+}
+
 fn arguments_of(name: &PathSegment) -> Vec<&Type> {
     let PathArguments::AngleBracketed(arguments) = &name.arguments else { return Vec::new() };
     let types = arguments.args.iter().filter_map(|argument| match argument {

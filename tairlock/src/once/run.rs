@@ -24,8 +24,8 @@ use crate::{Error, Lock, OnceAttempt, driver::report};
 impl<T> Once<T> {
     /// Returns the stored result if there is one. Otherwise runs `body` under the lock, and stores its result.
     ///
-    /// An `Err` of the body must mean that nothing was done: the next caller runs the body. Otherwise call
-    /// [`OnceAttempt::mark_unknown`]. A lost lease does not stop the body.
+    /// After an `Err` of the body, [`on_error`](Self::on_error) decides whether the next caller runs it
+    /// again. A lost lease does not stop the body.
     ///
     /// If the server does not take the result within 5 s, the call still returns it, and the client stores it in the background when
     /// the server is back. It gives up a result that is too large for the server or the link. A result that the codec cannot encode is returned too, with a warning in the log; later callers find
@@ -40,8 +40,8 @@ impl<T> Once<T> {
     /// - [`Error::Lost`]: the lease was lost, before the body or while another run began. The body may have run.
     /// - [`Error::FingerprintMismatch`]: the key was used with another [`fingerprint`](Self::fingerprint).
     /// - [`Error::OtherWork`]: the key was used with another [`name`](Self::name).
-    /// - [`Error::Config`]: [`keep`](Self::keep) is missing, or a value in the key
-    ///   [is empty](crate::ConfigError::EmptyValueInKey). Nothing was sent.
+    /// - [`Error::Config`]: [`keep`](Self::keep) or [`on_error`](Self::on_error) is missing, or a
+    ///   value in the key [is empty](crate::ConfigError::EmptyValueInKey). Nothing was sent.
     /// - The other errors of [`Lock::acquire`] and of [`Versioned::read`](crate::Versioned::read). The body has not run.
     ///
     /// # Cancel safety

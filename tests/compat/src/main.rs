@@ -3,6 +3,9 @@
 //! The same source is built against the last release and against this tree, so it uses only what that release has.
 #![expect(clippy::print_stdout, reason = "the test reads the results")]
 
+#[path = "../troubles/retrying.rs"]
+mod retrying;
+
 use std::{collections::BTreeMap, convert::Infallible, env, process, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -162,7 +165,11 @@ async fn once(once: Once<String>, result: &str) -> Result<String> {
             _ => Ok(result.to_owned()),
         }
     };
-    match once.keep(KEEP).try_run(work).await.map_err(anyhow::Error::downcast::<Error>) {
+    match retrying::retrying!(once.keep(KEEP))
+        .try_run(work)
+        .await
+        .map_err(anyhow::Error::downcast::<Error>)
+    {
         Ok(result) => Ok(result.unwrap_or_else(|| "running".to_owned())),
         Err(Ok(Error::OutcomeUnknown { .. })) => Ok("unknown".to_owned()),
         Err(Ok(Error::FingerprintMismatch { .. })) => Ok("mismatch".to_owned()),
@@ -228,6 +235,7 @@ async fn turn(
         "transfer" => return transfer(client, key, 1).await,
         "once" => {
             let job = client.once(format!("{key}:{number}")).keep(KEEP).ttl(LONG).wait(LONG);
+            let job = retrying::retrying!(job);
             let work =
                 |_| async move { anyhow::Ok(witness.rpush(format!("log:{key}"), number).await?) };
             ensure!(job.run(work).await? == usize::try_from(number)? + 1, "another result");

@@ -162,6 +162,7 @@ impl Instance<'_> {
         };
         let once = self.scenario.with_ttl(self.client.once(order), Once::ttl);
         let once = once.keep(std::time::Duration::from_secs(24 * 60 * 60));
+        let once = crate::retrying::retrying!(once);
         once.wait(self.scenario.wait).run(charge).await
     }
 

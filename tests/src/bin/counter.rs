@@ -94,7 +94,7 @@ mod in_ticks {
         })
     }
 
-    #[run_once(key = "job:{tick}", keep = "24h", wait = 60, using = client)]
+    #[run_once(key = "job:{tick}", keep = "24h", on_error = retry, wait = 60, using = client)]
     fn job(client: &Client, tick: u64, fails: bool, runs: &Cell<u64>) -> Result<u64, Error> {
         runs.set(runs.get() + 1);
         thread::park_timeout(PERIOD / 2);

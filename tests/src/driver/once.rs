@@ -46,6 +46,7 @@ macro_rules! methods {
         ) -> Result<Option<Vec<u8>>, Error> {
             let $this = self;
             let once = $client.once_with(&options.key, Codec::BYTES).keep(options.keep);
+            let once = once.on_error(tairlock::OnError::Retry);
             let once = once.wait(options.wait).rerun_unknown(options.rerun_unknown);
             let once = options.ttl.into_iter().fold(once, |once, ttl| once.ttl(ttl));
             let body = |attempt| {

@@ -101,7 +101,13 @@ macro_rules! attributes {
                 Ok(*cents)
             }
 
-            #[run_once(key = "label:{id}", keep = "24h", using = client, wait = "140s")]
+            #[run_once(
+                key = "label:{id}",
+                keep = "24h",
+                on_error = retry,
+                using = client,
+                wait = "140s"
+            )]
             $($async_)? fn print_label(client: &Client, id: u64, call: u64) -> Result<u64, Error> {
                 Ok(call)
             }

@@ -62,7 +62,13 @@ impl Bank {
         self.clone().transfer(reset).await
     }
 
-    #[run_once(key = "item:{id}", keep = "24h", using = self.locks, on_cancel = finish)]
+    #[run_once(
+        key = "item:{id}",
+        keep = "24h",
+        on_error = retry,
+        using = self.locks,
+        on_cancel = finish
+    )]
     async fn once(self, id: u64, reset: Reset) -> Result<String, Error> {
         self.transfer(reset).await
     }

@@ -45,12 +45,12 @@ async fn dropped_body_gets_one_warning_unless_on_cancel_is_written() {
     async fn decided(client: Client, id: u32) -> Result<(), Error> {
         pending().await
     }
-    #[run_once(key = "d:{id}", keep = "24h", using = client)]
+    #[run_once(key = "d:{id}", keep = "24h", on_error = retry, using = client)]
     #[distributed_lock(key = "e", using = client)]
     async fn undecided_once(client: Client, id: u32) -> Result<(), Error> {
         pending().await
     }
-    #[run_once(key = "f:{id}", keep = "24h", using = client, on_cancel = drop)]
+    #[run_once(key = "f:{id}", keep = "24h", on_error = retry, using = client, on_cancel = drop)]
     #[distributed_lock(key = "g:{id}", using = client)]
     async fn decided_once(client: Client, id: u32) -> Result<(), Error> {
         pending().await

@@ -19,7 +19,13 @@ async fn reserve(client: &Client, #[value] left: &mut u32, sku: &str) -> Result<
     Ok(*left)
 }
 
-#[run_once(key = "export:{day}", keep = "24h", using = client, wait = HANG_TIMEOUT)]
+#[run_once(
+    key = "export:{day}",
+    keep = "24h",
+    on_error = retry,
+    using = client,
+    wait = HANG_TIMEOUT
+)]
 async fn export_orders(client: &Client, day: u64, result: u32) -> Result<u32> {
     Ok(result)
 }

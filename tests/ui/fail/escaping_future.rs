@@ -27,7 +27,7 @@ fn early_returns(kind: u8) -> Later {
     Box::pin(async { Ok(()) })
 }
 
-#[run_once(key = "a", keep = "24h")]
+#[run_once(key = "a", keep = "24h", on_error = retry)]
 fn before_run(is_early: bool) -> BoxFuture<'static, Done> {
     if is_early { return Box::pin(work()); }
     Box::pin(async { Ok(()) })

@@ -8,10 +8,10 @@ type Done = Result<(), Error>;
 #[optimistic_retry(keys = ["{{user}}:wallet"])]
 async fn shared_wallet(#[value] cents: &mut u64, user: u64) -> Done { Ok(()) }
 
-#[run_once(key = "pay:{{id}}", keep = "24h")]
+#[run_once(key = "pay:{{id}}", keep = "24h", on_error = retry)]
 async fn shared_payment(id: u64) -> Done { Ok(()) }
 
-#[run_once(key = "pay:{id}", fingerprint = "{{cents}}", keep = "24h")]
+#[run_once(key = "pay:{id}", fingerprint = "{{cents}}", keep = "24h", on_error = retry)]
 async fn shared_fingerprint(id: u64, cents: u64) -> Done { Ok(()) }
 
 #[distributed_lock(key = "{{ user }}:{{ids[0]}}")]

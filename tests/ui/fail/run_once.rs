@@ -20,14 +20,14 @@ async fn name_of_an_argument(id: u64) -> Result<u64, Error> {
     Ok(id)
 }
 
-#[run_once(key = "a", keep = "24h")]
-#[run_once(key = "b", keep = "24h")]
+#[run_once(key = "a", keep = "24h", on_error = retry)]
+#[run_once(key = "b", keep = "24h", on_error = retry)]
 async fn twice() -> Result<(), Error> {
     Ok(())
 }
 
 #[optimistic_retry]
-#[run_once(key = "k", keep = "24h")]
+#[run_once(key = "k", keep = "24h", on_error = retry)]
 async fn below_a_retry() -> Result<(), Error> {
     Ok(())
 }

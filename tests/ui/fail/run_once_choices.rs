@@ -5,4 +5,19 @@ async fn without_keep() -> Result<(), Error> {
     Ok(())
 }
 
+#[run_once(key = "k", keep = "7d")]
+async fn without_on_error() -> Result<(), Error> {
+    Ok(())
+}
+
+#[run_once(key = "k", keep = "7d", rerun_unknown = false)]
+async fn without_reruns() -> Result<(), Error> {
+    Ok(())
+}
+
+#[run_once(key = "k", keep = "7d", on_error = fail)]
+async fn other_word() -> Result<(), Error> {
+    Ok(())
+}
+
 fn main() {}

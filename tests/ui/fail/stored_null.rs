@@ -7,13 +7,13 @@ use tairlock::{Codec, Error, distributed_lock, optimistic_retry, run_once};
 
 type Outcome<T = ()> = Result<T, Error>;
 
-#[run_once(key = "k", on_busy = skip, keep = "24h")]
+#[run_once(key = "k", on_busy = skip, keep = "24h", on_error = retry)]
 async fn unit() -> Result<Option<()>, Error> { Ok(Some(())) }
 
-#[run_once(key = "k", codec = json, keep = "24h")]
+#[run_once(key = "k", codec = json, keep = "24h", on_error = retry)]
 fn nested() -> Outcome<std::option::Option<Option<u8>>> { Ok(Some(None)) }
 
-#[run_once(key = "k", keep = "24h")]
+#[run_once(key = "k", keep = "24h", on_error = retry)]
 fn in_a_block() -> impl Future<Output = Outcome<(u8, Vec<Option<()>>)>> { async { todo!() } }
 
 #[optimistic_retry(key = "k", codec = Codec::JSON)]
@@ -29,7 +29,7 @@ fn second_value(
 
 fn own<T>() -> Codec<T> { todo!() }
 
-#[run_once(key = "k", codec = own(), keep = "24h")]
+#[run_once(key = "k", codec = own(), keep = "24h", on_error = retry)]
 async fn own_codec() -> Outcome<Option<()>> { Ok(Some(())) }
 
 #[optimistic_retry(key = "k")]
@@ -38,10 +38,10 @@ async fn own_codec_of_a_value(#[value(codec = own())] seen: &mut Vec<Option<()>>
 #[optimistic_retry(keys = ["a", "b"])]
 async fn absent_is_no_null(#[value] a: &mut Option<()>, #[value] b: &mut Option<Option<u8>>) -> Outcome { Ok(()) }
 
-#[run_once(key = "k", keep = "24h")]
+#[run_once(key = "k", keep = "24h", on_error = retry)]
 async fn null_is_inside() -> Outcome<Option<Vec<Option<bool>>>> { Ok(None) }
 
-#[run_once(key = "k", or_else = |_| Err(None), keep = "24h")]
+#[run_once(key = "k", or_else = |_| Err(None), keep = "24h", on_error = retry)]
 async fn error_is_not_stored() -> Result<u8, Option<()>> { Ok(1) }
 
 #[distributed_lock(key = "lock", on_busy = skip)]

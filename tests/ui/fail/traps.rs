@@ -16,7 +16,7 @@ fn lock_below(#[value] n: &mut u64) -> Done { Ok(()) }
 async fn lock_and_value(#[value] n: &mut u64, id: u64) -> Done { Ok(()) }
 
 #[distributed_lock(key = "order:{id}")]
-#[run_once(key = "order:{id}", keep = "24h")]
+#[run_once(key = "order:{id}", keep = "24h", on_error = retry)]
 async fn lock_and_once(id: u64) -> Done { Ok(()) }
 
 #[distributed_lock(keys = ["a", "b"])]

@@ -12,7 +12,7 @@ async fn rate(id: u64) -> Result<u64, Error> {
     Ok(id)
 }
 
-#[run_once(key = "report:{id}", keep = "24h")]
+#[run_once(key = "report:{id}", keep = "24h", on_error = retry)]
 #[cached]
 async fn report(id: u64) -> Result<u64, Error> {
     Ok(id)
@@ -52,7 +52,7 @@ type AppResult<T> = Result<T, Error>;
 type PagedResult<T> = Vec<T>;
 
 /// Its first call fails.
-#[run_once(key = "charge", keep = "24h")]
+#[run_once(key = "charge", keep = "24h", on_error = retry)]
 async fn charge() -> AppResult<u64> {
     static IS_UP: AtomicBool = AtomicBool::new(false);
     if IS_UP.swap(true, SeqCst) { Ok(7) } else { Err(Error::Closed) }
@@ -66,17 +66,17 @@ impl Api {
         charge().await
     }
 
-    #[run_once(key = "plain", keep = "24h")]
+    #[run_once(key = "plain", keep = "24h", on_error = retry)]
     async fn plain(&self) -> Result<u64, Error> {
         Ok(7)
     }
 
-    #[run_once(key = "page", keep = "24h")]
+    #[run_once(key = "page", keep = "24h", on_error = retry)]
     async fn page(&self) -> PagedResult<u64> {
         vec![7]
     }
 
-    #[run_once(key = "nested", keep = "24h")]
+    #[run_once(key = "nested", keep = "24h", on_error = retry)]
     async fn nested(&self) -> async_graphql::Result<Result<u64, String>> {
         Ok(Ok(7))
     }

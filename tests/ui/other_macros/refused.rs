@@ -30,7 +30,7 @@ pub fn fee(id: u64) -> u64 {
 }
 
 #[cached]
-#[run_once(key = "report:{id}", keep = "24h")]
+#[run_once(key = "report:{id}", keep = "24h", on_error = retry)]
 pub async fn report(id: u64) -> Result<u64, Error> {
     Ok(id)
 }

@@ -10,12 +10,12 @@ pub struct Api;
 
 #[Object]
 impl Api {
-    #[run_once(key = "charge:{id}", keep = "24h")]
+    #[run_once(key = "charge:{id}", keep = "24h", on_error = retry)]
     async fn charge(&self, id: u64) -> AppResult<u64> {
         Ok(id)
     }
 
-    #[run_once(key = "refund:{id}", keep = "24h")]
+    #[run_once(key = "refund:{id}", keep = "24h", on_error = retry)]
     async fn refund(&self, id: u64) -> Charged {
         Ok(id)
     }

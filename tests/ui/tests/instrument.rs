@@ -55,9 +55,9 @@ async fn unnamed_argument_below_any_attribute_is_not_logged() {
     }
     check!(["_id"], #[instrument]);
     check!(["_id"], #[distributed_lock(key = "a")] #[instrument]);
-    check!(["_id"], #[run_once(key = "b", keep = "24h")] #[tracing::instrument(err)]);
+    check!(["_id"], #[run_once(key = "b", keep = "24h", on_error = retry)] #[tracing::instrument(err)]);
     check!(["_id"], #[optimistic_retry] #[instrument]);
-    check!(["_id"], #[run_once(key = "c", keep = "24h")] #[instrument] #[distributed_lock(key = "a")]);
+    check!(["_id"], #[run_once(key = "c", keep = "24h", on_error = retry)] #[instrument] #[distributed_lock(key = "a")]);
     check!(["_id"], #[distributed_lock(key = "a")] #[cfg_attr(test, instrument)]);
     check!(["_id"], #[distributed_lock(key = "a")] #[instrument(skip(_0))]);
     check!(["n"], #[distributed_lock(key = "a")] #[instrument(fields(n = 1), skip(_id))]);

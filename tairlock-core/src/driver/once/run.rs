@@ -5,7 +5,7 @@ use crate::{
     Error, Expiry,
     driver::io::BoxFuture,
     lease::effects::Phase,
-    once::{OnceAttempt, OnceRecord},
+    once::{OnError, OnceAttempt, OnceOptions, OnceRecord},
     scope::effects::with_unknown_outcome,
 };
 
@@ -22,14 +22,17 @@ pub struct BegunRun<G: DriverGuard> {
 }
 
 impl<G: DriverGuard> BegunRun<G> {
-    /// Takes a run whose record is `begun`. Its result will be stored until `expiry`.
+    /// Takes a run whose record is `begun`.
     pub(super) fn new(
         locked: LockedRecord<OnceRecord, G>,
         begun: OnceRecord,
-        expiry: Expiry,
+        options: &OnceOptions,
     ) -> Self {
-        locked.guard().core().lease().with_effects(|effects| effects.is_once = true);
-        Self { locked, begun: Box::new(begun), expiry }
+        locked.guard().core().lease().with_effects(|effects| {
+            effects.is_once = true;
+            effects.is_marked_by_option = options.on_error == Some(OnError::Unknown);
+        });
+        Self { locked, begun: Box::new(begun), expiry: options.done_expiry() }
     }
 
     /// Returns the guard of the lock.

@@ -90,7 +90,7 @@ macro_rules! calls {
                 Ok(())
             }
 
-            #[run_once(key = "job", keep = "24h", wait = 20, using = client)]
+            #[run_once(key = "job", keep = "24h", on_error = retry, wait = 20, using = client)]
             $($async)? fn once(client: &Client, body: &Body) -> Result<u32, Error> {
                 body.$run()$($await)*;
                 Ok(7)

@@ -12,7 +12,12 @@ macro_rules! found {
 /// Defines `add`, which has each form of expression. `$passed` arrives in an invisible group.
 macro_rules! define_add {
     ($client:ident, $passed:expr, $($asyncness:tt)?) => {
-        #[run_once(key = "branch:run", keep = "24h", using = $client().context("missing")?)]
+        #[run_once(
+            key = "branch:run",
+            keep = "24h",
+            on_error = retry,
+            using = $client().context("missing")?
+        )]
         #[distributed_lock(key = "branch:a", using = ($client().context("missing")?))]
         #[distributed_lock(key = "branch:b", using = $passed)]
         #[distributed_lock(key = "branch:c", using = found!($client()))]

@@ -42,7 +42,13 @@ async fn associated_future_runs_once_and_under_the_lock() {
     impl Job for () {
         type Future = Reply<LockResult<u8>>;
 
-        #[run_once(key = "alias:run", keep = "24h", using = client(), or_else = Err)]
+        #[run_once(
+            key = "alias:run",
+            keep = "24h",
+            on_error = retry,
+            using = client(),
+            or_else = Err
+        )]
         #[distributed_lock(key = "alias:job", using = client(), or_else = Err)]
         fn start(&mut self, id: u8) -> Self::Future {
             let key = "alias:job";

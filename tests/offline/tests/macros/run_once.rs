@@ -62,13 +62,13 @@ fn blocking_function_is_skipped_while_busy_and_reruns_after_a_panic() {
 
 #[tokio::test]
 async fn update_and_lock_below_it_run_once() {
-    #[run_once(key = "once:deposit:{id}", keep = "24h", using = client())]
+    #[run_once(key = "once:deposit:{id}", keep = "24h", on_error = retry, using = client())]
     #[optimistic_retry(key = "once:balance", default = 0, using = client())]
     async fn deposit(#[value] balance: &mut u32, id: u32) -> LockResult<u32> {
         *balance += id;
         Ok(*balance)
     }
-    #[run_once(key = "once:report", keep = "24h", codec = text, using = client())]
+    #[run_once(key = "once:report", keep = "24h", on_error = retry, codec = text, using = client())]
     #[distributed_lock(key = "once:printer", using = client())]
     async fn report(text: &str) -> LockResult<String> {
         Ok(text.to_owned())
@@ -81,7 +81,7 @@ async fn update_and_lock_below_it_run_once() {
 
 #[tokio::test]
 async fn nested_call_and_bad_options_fail_at_once() {
-    #[run_once(key = key, keep = keep, wait = "1h", using = client())]
+    #[run_once(key = key, keep = keep, on_error = retry, wait = "1h", using = client())]
     async fn nested(key: &str, keep: Duration) -> LockResult {
         client().job(key).run(|_| async { unreachable!("its lock is held") }).await
     }
@@ -100,7 +100,7 @@ async fn method_of_an_async_trait_runs_once() {
     }
     #[async_trait::async_trait]
     impl Mailer for Client {
-        #[run_once(key = "mail", keep = "24h", using = self)]
+        #[run_once(key = "mail", keep = "24h", on_error = retry, using = self)]
         async fn send(&self, text: &str) -> LockResult<usize> {
             Ok(text.len())
         }

@@ -30,7 +30,7 @@ async fn locked() -> LockResult<usize> {
     large().await
 }
 
-#[run_once(key = "stack:once", keep = "24h", using = client())]
+#[run_once(key = "stack:once", keep = "24h", on_error = retry, using = client())]
 async fn once() -> LockResult<usize> {
     large().await
 }

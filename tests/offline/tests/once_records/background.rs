@@ -138,7 +138,11 @@ async fn end_large(
 }
 
 fn large(store: &TestStore) -> Once<Vec<u8>> {
-    store.client().once_with("k", Codec::BYTES).keep(secs(86_400))
+    store
+        .client()
+        .once_with("k", Codec::BYTES)
+        .keep(secs(86_400))
+        .on_error(tairlock::OnError::Retry)
 }
 
 async fn is_done(store: &TestStore) -> bool {

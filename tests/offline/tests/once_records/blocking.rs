@@ -50,7 +50,7 @@ fn rerun_that_a_late_result_overtakes_returns_it() {
 
 #[test]
 fn unknown_outcome_is_not_skipped() {
-    #[run_once(key = "k", keep = "24h", on_busy = skip, using = client)]
+    #[run_once(key = "k", keep = "24h", on_error = retry, on_busy = skip, using = client)]
     fn pay(client: &Client) -> Outcome<Option<u32>> {
         panic!("the process dies")
     }
@@ -78,7 +78,7 @@ fn confirmed_result_is_stored_after_close_and_survives_a_failover() {
 #[test]
 #[expect(deprecated, reason = "the forms that name no run keep working")]
 fn skipped_body_runs_later_and_its_partial_work_is_resolved() {
-    #[run_once(key = "k", keep = "24h", fingerprint = "{cents}", using = client)]
+    #[run_once(key = "k", keep = "24h", on_error = retry, fingerprint = "{cents}", using = client)]
     #[distributed_lock(key = "account", on_busy = skip, using = client)]
     fn pay(client: &Client, cents: u32) -> Outcome<Option<u32>> {
         client.versioned("debit").create(&cents)?;

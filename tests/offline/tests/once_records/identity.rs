@@ -8,7 +8,13 @@ use crate::{Log, Outcome, RECORD, interrupt, jobs::Jobs as _, next_caller, run, 
 
 const DAY: u64 = 24 * 3_600;
 
-#[run_once(key = "order:{id}", keep = "24h", fingerprint = "{cents}:{currency}", using = client)]
+#[run_once(
+    key = "order:{id}",
+    keep = "24h",
+    on_error = retry,
+    fingerprint = "{cents}:{currency}",
+    using = client
+)]
 async fn charge(client: &Client, id: &str, cents: u32, currency: String) -> Outcome {
     Ok(cents)
 }
@@ -69,7 +75,7 @@ async fn record_of_another_function_is_refused_in_every_state() {
 
 #[tokio::test]
 async fn renamed_function_keeps_its_records_by_its_old_name() {
-    #[run_once(key = "order:{id}", keep = "24h", name = "charge", using = client)]
+    #[run_once(key = "order:{id}", keep = "24h", on_error = retry, name = "charge", using = client)]
     async fn bill(client: &Client, id: u32) -> Outcome {
         Ok(0)
     }
@@ -87,7 +93,13 @@ fn assert_empty_value<T: std::fmt::Debug>(found: Outcome<T>) {
 
 #[tokio::test]
 async fn empty_value_in_a_key_is_refused() {
-    #[run_once(key = "order:{id:raw}", keep = "24h", on_busy = skip, using = client)]
+    #[run_once(
+        key = "order:{id:raw}",
+        keep = "24h",
+        on_error = retry,
+        on_busy = skip,
+        using = client
+    )]
     async fn ship(client: &Client, id: &str) -> Outcome<()> {
         Ok(())
     }

@@ -90,6 +90,7 @@ impl<T: Clone + std::fmt::Display + Send + Sync + 'static> Till<T> {
     #[tairlock::run_once(
         key = "pay:{self.name}:{order}",
         keep = "24h",
+        on_error = retry,
         using = self.locks,
         on_cancel = finish_on_clone
     )]
@@ -120,6 +121,7 @@ impl Refunds for Till<&'static str> {
     #[tairlock::run_once(
         key = "refund:{order}",
         keep = "24h",
+        on_error = retry,
         using = self.locks,
         on_cancel = finish_on_clone
     )]

@@ -22,7 +22,7 @@ macro_rules! stack {
     };
     ($tairlock:ident, $client:ident, [once $($rest:ident)*], $($function:tt)*) => {
         stack!($tairlock, $client, [$($rest)*],
-            #[$tairlock::run_once(key = "run", keep = "24h", using = $client)]
+            #[$tairlock::run_once(key = "run", keep = "24h", on_error = retry, using = $client)]
             $($function)*);
     };
     ($tairlock:ident, $client:ident, [update $($rest:ident)*], $($function:tt)*) => {
@@ -154,7 +154,7 @@ fn helper(client: &tairlock_sync::Client, shutdown: &Shutdown) -> Result<(), Err
 fn body_that_a_fallback_has_begun_gets_its_nested_lock() {
     use tairlock_sync::{Client, distributed_lock, run_once};
 
-    #[run_once(key = "run", keep = "24h", using = client)]
+    #[run_once(key = "run", keep = "24h", on_error = retry, using = client)]
     #[distributed_lock(key = "job", using = client, wait = 0, or_else = |_| helper(client, end))]
     fn job(client: &Client, end: &Shutdown) -> Result<(), Error> {
         panic!("the lock is busy")
@@ -171,13 +171,13 @@ fn body_that_a_fallback_has_begun_gets_its_nested_lock() {
 async fn async_body_that_an_option_has_begun_gets_its_nested_lock() {
     use tairlock::{Client, distributed_lock, optimistic_retry, run_once};
 
-    #[run_once(key = "open", keep = "24h", using = client)]
+    #[run_once(key = "open", keep = "24h", on_error = retry, using = client)]
     async fn open(client: &Client) -> Result<u8, Error> {
         client.versioned::<u8>("debit").overwrite(&1).await?;
         tokio::time::sleep(secs(2)).await;
         client.lock("nested").acquire().await.map(|_| 1)
     }
-    #[run_once(key = "run", keep = "24h", using = client)]
+    #[run_once(key = "run", keep = "24h", on_error = retry, using = client)]
     #[distributed_lock(key = "job", using = client)]
     #[optimistic_retry(key = "count", using = client, default = open(client).await?)]
     async fn job(#[value] count: &mut u8, client: &Client) -> Result<(), Error> {
@@ -189,7 +189,7 @@ async fn async_body_that_an_option_has_begun_gets_its_nested_lock() {
 
 #[test]
 fn blocking_body_that_an_option_has_begun_gets_its_nested_lock() {
-    #[tairlock_sync::run_once(key = "run", keep = "24h", using = client)]
+    #[tairlock_sync::run_once(key = "run", keep = "24h", on_error = retry, using = client)]
     #[tairlock_sync::distributed_lock(key = "free", using = client)]
     #[tairlock_sync::distributed_lock(key = "job", using = client, when = helper(client, end).is_err())]
     fn job(client: &tairlock_sync::Client, end: &Shutdown) -> Result<(), Error> {
@@ -203,7 +203,12 @@ fn blocking_body_that_an_option_has_begun_gets_its_nested_lock() {
 
 #[tokio::test(start_paused = true)]
 async fn begun_body_below_a_run_of_another_client_gets_its_nested_lock() {
-    #[tairlock::run_once(key = "run", keep = "24h", using = tairlock::Client::in_memory())]
+    #[tairlock::run_once(
+        key = "run",
+        keep = "24h",
+        on_error = retry,
+        using = tairlock::Client::in_memory()
+    )]
     #[tairlock::distributed_lock(key = "job", using = client)]
     async fn job(client: tairlock::Client) -> Result<(), Error> {
         tokio::time::sleep(secs(2)).await;

@@ -31,7 +31,7 @@ async fn reading(client: &Client) -> Result<u64, Error> {
     ttl_of(client, "reader").await
 }
 
-#[run_once(key = "run", keep = "24h", using = client)]
+#[run_once(key = "run", keep = "24h", on_error = retry, using = client)]
 async fn run(client: &Client) -> Result<u64, Error> {
     ttl_of(client, "run").await
 }

@@ -44,7 +44,10 @@ fn queued_results_join_a_wait_for_a_replica() {
         Servers::start(0, 1, 1);
         let client = Setup::stating(Confirm::replicas(1)).connect(0).await;
         for number in 0..WRITES {
-            let once = client.once(number.to_string()).keep(tairlock::Expiry::LONGEST);
+            let once = client
+                .once(number.to_string())
+                .keep(tairlock::Expiry::LONGEST)
+                .on_error(tairlock::OnError::Retry);
             let work = async move |_| {
                 sleep(ms(1_000) + ms(20) * number).await;
                 Ok::<_, Error>(number)
@@ -56,8 +59,11 @@ fn queued_results_join_a_wait_for_a_replica() {
         sleep(ms(2_500)).await;
         let plain = Setup::PLAIN.connect(1).await;
         for number in 0..WRITES {
-            let once =
-                plain.once(number.to_string()).keep(tairlock::Expiry::LONGEST).wait(Duration::ZERO);
+            let once = plain
+                .once(number.to_string())
+                .keep(tairlock::Expiry::LONGEST)
+                .on_error(tairlock::OnError::Retry)
+                .wait(Duration::ZERO);
             assert_eq!(once.run(async |_| Ok::<_, Error>(WRITES)).await.unwrap(), number);
         }
     });

@@ -144,7 +144,7 @@ impl Job {
         self.work().await
     }
 
-    #[run_once(key = "k", keep = "24h", using = self.client, ttl = TTL)]
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = self.client, ttl = TTL)]
     async fn once(self) -> Result<(), Error> {
         self.work().await
     }
@@ -155,7 +155,14 @@ impl Job {
         self.work().await
     }
 
-    #[run_once(key = "k", keep = "24h", using = self.client, ttl = TTL, on_cancel = finish)]
+    #[run_once(
+        key = "k",
+        keep = "24h",
+        on_error = retry,
+        using = self.client,
+        ttl = TTL,
+        on_cancel = finish
+    )]
     #[distributed_lock(key = "k2", using = self.client, ttl = TTL)]
     async fn finishing_once(self) -> Result<(), Error> {
         self.work().await

@@ -183,7 +183,14 @@ fn payments(locks: Client) -> Router<Shop> {
     Router::new().route("/payments", post(pay)).layer(once).layer(map_request(authenticate))
 }
 
-#[run_once(key = "payment:{order}", keep = "24h", using = locks, wait = 0, on_cancel = finish)]
+#[run_once(
+    key = "payment:{order}",
+    keep = "24h",
+    on_error = retry,
+    using = locks,
+    wait = 0,
+    on_cancel = finish
+)]
 async fn charge(locks: Client, order: u64) -> Result<String, tairlock::Error> {
     Ok(format!("receipt {order}"))
 }

@@ -101,7 +101,7 @@ macro_rules! rows {
             function!($signature "blocking lock" #[distributed_lock(key = key())] []),
             function!($signature "blocking lock bypassed"
                 #[distributed_lock(key = key(), when = key().is_empty())] []),
-            function!($signature "blocking once" #[run_once(key = key(), keep = "24h")] []),
+            function!($signature "blocking once" #[run_once(key = key(), keep = "24h", on_error = retry)] []),
             function!($signature "blocking update"
                 #[optimistic_retry(key = key(), default = 0)] [#[value] n: &mut u8,]),
         ],
@@ -112,7 +112,7 @@ macro_rules! rows {
                 #[distributed_lock(key = key(), when = key().is_empty())] [] async),
             function!($signature "lock or_else"
                 #[distributed_lock(key = key(), or_else = Err)] [] async),
-            function!($signature "once" #[run_once(key = key(), keep = "24h")] [] async),
+            function!($signature "once" #[run_once(key = key(), keep = "24h", on_error = retry)] [] async),
             function!($signature "update"
                 #[optimistic_retry(key = key(), default = 0)] [#[value] n: &mut u8,] async),
             $(
@@ -122,7 +122,7 @@ macro_rules! rows {
                     #[distributed_lock(key = key(), on_cancel = $finish)]
                     #[tracing::instrument(skip_all)] [] async),
                 function!($signature "once finish"
-                    #[run_once(key = key(), keep = "24h", on_cancel = $finish)] [] async),
+                    #[run_once(key = key(), keep = "24h", on_error = retry, on_cancel = $finish)] [] async),
             )?
         ],
     ]};

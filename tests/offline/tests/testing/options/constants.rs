@@ -20,7 +20,7 @@ functions! {
         Ok(*n + id)
     }
 
-    #[run_once(key = "k", keep = "24h", fingerprint = UNFILLED, using = client)]
+    #[run_once(key = "k", keep = "24h", on_error = retry, fingerprint = UNFILLED, using = client)]
     fn run(client: &Client, id: i64) -> Result<i64, Error> {
         Ok(id)
     }

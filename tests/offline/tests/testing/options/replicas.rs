@@ -48,13 +48,13 @@ functions! {
         call!(store.client().versioned::<i64>("n").read()).unwrap().map(|it| it.value)
     }
 
-    #[run_once(key = "run", keep = "24h", using = client)]
+    #[run_once(key = "run", keep = "24h", on_error = retry, using = client)]
     fn pay(client: &Client, receipt: u32) -> Result<u32, Error> {
         Ok(receipt)
     }
 
     /// Ends after its client has missed the replica.
-    #[run_once(key = "run", keep = "24h", using = store.client())]
+    #[run_once(key = "run", keep = "24h", on_error = retry, using = store.client())]
     fn pay_into_a_pause(store: &TestStore) -> Result<u32, Error> {
         store.set_replicas(0);
         assert!(call!(store.client().lock("other").try_acquire()).is_err());

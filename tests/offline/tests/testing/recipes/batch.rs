@@ -48,7 +48,7 @@ async fn invite_all(mailer: &Mailer, users: &[u64]) -> anyhow::Result<()> {
 
 /// The mistake that the page warns of.
 async fn invite_until_an_error(mailer: &Mailer, users: &[u64]) -> anyhow::Result<()> {
-    #[run_once(key = "invite:{user}", keep = "7d", on_cancel = drop)]
+    #[run_once(key = "invite:{user}", keep = "7d", on_error = retry, on_cancel = drop)]
     async fn invite(mailer: &Mailer, user: u64) -> anyhow::Result<()> {
         mailer.send_invitation(user).await
     }

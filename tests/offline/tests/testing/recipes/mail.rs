@@ -1,4 +1,4 @@
-//! The README's job, and its advice to call `mark_unknown` for a mail that can time out.
+//! The README's job, and its advice for a mail that can time out.
 
 use std::sync::Mutex;
 
@@ -18,7 +18,7 @@ async fn send_report(day: u64) -> Result<()> {
     send_mail(day).await
 }
 
-#[run_once(key = "report:{day}", keep = "7d")]
+#[run_once(key = "report:{day}", keep = "7d", on_error = unknown)]
 async fn send_without_mark(day: u64) -> Result<()> {
     send_mail(day).await
 }
@@ -38,10 +38,10 @@ async fn timeout_of_the_mail_server_sends_once() {
     for _ in 0..2 {
         store.run(send_without_mark(2)).await.unwrap_err();
     }
-    assert_eq!(*MAILS.lock().unwrap(), [1, 2, 2]);
+    assert_eq!(*MAILS.lock().unwrap(), [1, 2]);
 }
 
-#[run_once(key = "export:{day}", keep = "7d", on_cancel = finish)]
+#[run_once(key = "export:{day}", keep = "7d", on_error = retry, on_cancel = finish)]
 async fn export_orders(day: u64) -> Result<()> {
     outside::send(day).await
 }

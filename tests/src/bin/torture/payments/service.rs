@@ -148,6 +148,7 @@ impl Service {
     #[run_once(
         key = key(payment),
         keep = "24h",
+        on_error = retry,
         ttl = self.ttl,
         wait = self.wait,
         rerun_unknown = self.reruns(),
@@ -160,6 +161,7 @@ impl Service {
     #[run_once(
         key = key(payment),
         keep = "24h",
+        on_error = retry,
         ttl = self.ttl,
         wait = self.wait,
         rerun_unknown = self.reruns(),
@@ -173,6 +175,7 @@ impl Service {
     #[run_once(
         key = key(payment),
         keep = "24h",
+        on_error = retry,
         ttl = self.ttl,
         wait = self.wait,
         rerun_unknown = self.reruns(),
@@ -182,12 +185,12 @@ impl Service {
         self.call_bank_blocking(payment)
     }
 
-    #[run_once(key = key(payment), keep = "24h", using = self.books.client)]
+    #[run_once(key = key(payment), keep = "24h", on_error = retry, using = self.books.client)]
     async fn pay_plainly(&self, payment: u64) -> Result<String, Failure> {
         self.call_bank(payment).await
     }
 
-    #[run_once(key = key(payment), keep = "24h", using = self.books.blocking)]
+    #[run_once(key = key(payment), keep = "24h", on_error = retry, using = self.books.blocking)]
     fn pay_plainly_blocking(&self, payment: u64) -> Result<String, Failure> {
         self.call_bank_blocking(payment)
     }
