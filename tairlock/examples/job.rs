@@ -7,7 +7,7 @@ use anyhow::Result;
 use tairlock::{Client, run_once};
 
 // An export may be repeated after an `Err`. A mail would need `on_error = unknown`.
-#[run_once(key = "export:{day}", keep = "7d", on_error = retry, on_cancel = finish)]
+#[run_once(key = "export:{day}", keep = "7d", on_error = retry)]
 async fn export_orders(day: u64) -> Result<String> {
     println!("exporting the orders of day {day}");
     tokio::time::sleep(Duration::from_millis(100)).await;

@@ -2,7 +2,7 @@
 
 use std::{cell::Cell, panic::Location};
 
-use crate::{Lease, lease::effects::Phase, process::Seen, telemetry::misuse::log_dropped_body};
+use crate::{process::Seen, telemetry::misuse::log_dropped_body};
 
 thread_local! {
     static CAUSE: Cell<DropCause> = const { Cell::new(DropCause::Caller) };
@@ -73,13 +73,6 @@ impl CancelWatch {
     /// Call it when the body is pending.
     pub const fn arm(&mut self, warning: Option<CancelWarning>) {
         self.0 = warning;
-    }
-
-    /// Disarms the watch if only the attributes below `#[run_once]` are pending in `run`.
-    pub fn disarm_unless_at_work(&mut self, run: &Lease) {
-        if !matches!(run.with_effects(|effects| effects.phase), Phase::Direct | Phase::Working) {
-            self.disarm();
-        }
     }
 }
 

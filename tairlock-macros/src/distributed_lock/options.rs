@@ -44,6 +44,11 @@ option_table! {
 
 impl Options {
     pub(crate) fn finishes_on_cancel(&self) -> bool {
-        self.on_cancel.as_ref().is_some_and(|provided| provided.value.finish)
+        self.finish().is_some()
+    }
+
+    /// Returns `on_cancel`, if it lets the body finish.
+    pub(crate) fn finish(&self) -> Option<&OnCancel> {
+        self.on_cancel.as_ref().map(|provided| &provided.value).filter(|value| value.finish)
     }
 }

@@ -66,6 +66,8 @@ pub(crate) struct AttributeGroup {
     pub(crate) is_repeated: bool,
     /// Whether no attribute of this crate is around the group.
     pub(crate) is_outermost: bool,
+    /// Whether the group is the outermost of a function with `#[run_once]` and no `on_cancel`.
+    pub(crate) finishes_by_default: bool,
     /// Whether `#[run_once]` is around the group, and stores its result.
     pub(crate) is_under_once: bool,
     /// Whether the group is under `#[run_once]` and directly around the program's body, whose start it must report.
@@ -88,6 +90,7 @@ impl AttributeGroup {
             is_repeated: is_under(OPTIMISTIC_RETRY),
             is_outermost: outer.is_empty(),
             is_under_once: is_under(RUN_ONCE),
+            finishes_by_default: false,
             begins_work: false,
             accepts_any_result: false,
             outer_options: attributes.map(|attribute| attribute.args.clone()).collect(),
@@ -123,6 +126,10 @@ pub(crate) fn take(
     if let Some(lowest) = groups.last_mut() {
         lowest.begins_work = lowest.is_under_once;
     }
+    let is_run = groups.iter().any(|group| group.name == RUN_ONCE);
+    let is_stated =
+        groups.iter().flat_map(|it| &it.attributes).any(|it| it.has_option("on_cancel"));
+    groups[0].finishes_by_default = is_run && !is_stated;
     if let [only] = &mut groups[..] {
         let accepts = |it: &OwnAttribute| it.has_option("or_else") && !it.has_option("on_cancel");
         only.accepts_any_result = name == DISTRIBUTED_LOCK && only.attributes.iter().all(accepts);

@@ -9,10 +9,7 @@ use std::{
 
 use tairlock_core::{
     macro_support::run_once::{OutputShape, RunOutput, RunPolicy},
-    scope::{
-        cancellation::{CancelWarning, CancelWatch},
-        reentrancy::enter,
-    },
+    scope::reentrancy::enter,
 };
 
 use super::{
@@ -47,13 +44,13 @@ impl<T> Once<T> {
     /// # Cancel safety
     /// If the future is dropped before the body starts, the next caller runs the body. If it is dropped after the body has ended, the
     /// outcome is recorded in the background. **In between, the body is cut off, and its outcome is unknown.** In a web handler or under
-    /// a timeout, spawn the call, or use `#[run_once(on_cancel = finish)]`.
+    /// a timeout, spawn the call, or use `#[run_once]`, whose body finishes.
     pub async fn run<E, F>(&self, body: impl FnOnce(OnceAttempt) -> F) -> Result<T, E>
     where
         F: Future<Output = Result<T, E>>,
         E: From<Error>,
     {
-        report(self.run_under(&self.lock, false, RunOutput::SHAPE, None, body).await)?
+        report(self.run_under(&self.lock, false, RunOutput::SHAPE, body).await)?
     }
 
     /// As [`run`](Self::run), without a wait. `Ok(None)` means that another caller has the lock, whose run may yet fail.
@@ -70,13 +67,7 @@ impl<T> Once<T> {
     {
         report(
             match self
-                .run_under(
-                    &self.lock.clone().wait(Duration::ZERO),
-                    true,
-                    RunOutput::SHAPE,
-                    None,
-                    body,
-                )
+                .run_under(&self.lock.clone().wait(Duration::ZERO), true, RunOutput::SHAPE, body)
                 .await
             {
                 Err(error) if error.is_busy() => Ok(Ok(None)),
@@ -90,11 +81,10 @@ impl<T> Once<T> {
     pub async fn run_with<O, H: FnOnce(Error) -> O, F: Future<Output = O>>(
         self,
         policy: RunPolicy<O, T, H>,
-        warning: Option<CancelWarning>,
         body: impl FnOnce(OnceAttempt) -> F,
     ) -> O {
         let (skips, shape) = (policy.skips(), policy.shape());
-        let ran = self.run_under(&self.lock, skips, shape, warning, body).await;
+        let ran = self.run_under(&self.lock, skips, shape, body).await;
         ran.unwrap_or_else(|error| policy.on_error(error))
     }
 
@@ -104,7 +94,6 @@ impl<T> Once<T> {
         lock: &Lock,
         skips: bool,
         shape: OutputShape<O, T>,
-        warning: Option<CancelWarning>,
         body: impl FnOnce(OnceAttempt) -> F,
     ) -> Result<O, Error> {
         let mut run = match self.start_under(lock, skips).await? {
@@ -114,15 +103,8 @@ impl<T> Once<T> {
         // No await lies between the body and either record, so a cancellation leaves the outcome unknown only inside the body.
         let attempt = run.attempt();
         let work = pin!(async move { body(attempt).await });
-        let mut running =
-            Running { run: &mut run, work, success: shape.success, watch: CancelWatch::default() };
-        let output = poll_fn(|cx| {
-            running.watch.disarm();
-            let polled = running.poll(cx);
-            running.watch.arm(warning.filter(|_| polled.is_pending()));
-            polled
-        })
-        .await;
+        let mut running = Running { run: &mut run, work, success: shape.success };
+        let output = poll_fn(|cx| running.poll(cx)).await;
         // The body has ended, so there is nothing to cancel.
         std::mem::forget(running);
         let success = run.encode((shape.success)(&output));
@@ -136,7 +118,6 @@ struct Running<'a, 'c, T, F: Future> {
     run: &'a mut Run<'c, T>,
     work: Pin<&'a mut F>,
     success: fn(&F::Output) -> Option<&T>,
-    watch: CancelWatch,
 }
 
 impl<T, F: Future> Running<'_, '_, T, F> {
@@ -148,7 +129,6 @@ impl<T, F: Future> Running<'_, '_, T, F> {
 
 impl<T, F: Future> Drop for Running<'_, '_, T, F> {
     fn drop(&mut self) {
-        self.watch.disarm_unless_at_work(self.run.guard().lease());
         if self.run.begun.cancel()
             && let Poll::Ready(output) = self.poll(&mut Context::from_waker(Waker::noop()))
         {
