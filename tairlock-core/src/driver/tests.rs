@@ -226,7 +226,7 @@ fn large_record_is_not_sent_again_after_an_unknown_error() {
     });
     let lock = LockOptions::new(key());
     let call = RecordCall::new(&client, lock, key(), Codec::BYTES, Expiry::Persist).unwrap();
-    let edited = at_once(call.edit::<Guard>(Expiry::Keep, |_| Ok(Some(vec![7; 1 << 20]))));
+    let edited = at_once(call.edit::<Guard>(|_| Expiry::Keep, |_| Ok(Some(vec![7; 1 << 20]))));
     assert!(edited.unwrap_err().to_string().contains("purple teapot"));
     assert_eq!(COPIES.get(), 1);
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
-use super::{on_error::OnError, rerun::Rerun};
+use super::{on_error::OnError, rerun::Rerun, run::OnceRun};
 use crate::{ConfigError, Expiry};
 
 /// The least time for which the record *begun* is stored.
@@ -47,9 +47,10 @@ impl OnceOptions {
         Ok(())
     }
 
-    /// Returns the expiry of the record *done*. Only a reconciliation may lack `keep`.
-    pub(crate) fn done_expiry(&self) -> Expiry {
-        self.keep.map_or(Expiry::Keep, lasting)
+    /// Returns the expiry of the record *done* of `run`. Only a reconciliation may lack `keep`, and
+    /// only the run of a release up to 0.1.15.
+    pub(crate) fn done_expiry(&self, run: &OnceRun) -> Expiry {
+        self.keep.or(run.keep.map(Duration::from_millis)).map_or(Expiry::Keep, lasting)
     }
 
     /// Returns the expiry of the record *begun*.

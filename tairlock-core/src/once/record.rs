@@ -32,7 +32,8 @@ impl OnceRecord {
 
     /// Returns the record of the same run after it has ended with `result`.
     #[must_use]
-    pub fn done(self, result: Vec<u8>) -> Self {
+    pub fn done(mut self, result: Vec<u8>) -> Self {
+        self.run.keep = None;
         Self { result: Some(result), ..self }
     }
 

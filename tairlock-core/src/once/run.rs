@@ -27,6 +27,8 @@ pub struct OnceRun {
     pub(crate) began: Option<u64>,
     pub(crate) fingerprint: Option<String>,
     pub(crate) resolved_by: Option<String>,
+    /// The run's `keep`, in milliseconds. Only *begun* has it, for a reconciler that states none.
+    pub(crate) keep: Option<u64>,
 }
 
 impl OnceRun {
@@ -69,6 +71,7 @@ impl OnceRun {
     /// Returns the stored form: words `FIELD=VALUE`, each behind a space.
     pub(super) fn to_words(&self) -> String {
         let began = self.began.map(|millis| millis.to_string());
+        let keep = self.keep.map(|millis| millis.to_string());
         let fields = [
             ("name", &self.name),
             ("holder", &self.holder),
@@ -76,6 +79,7 @@ impl OnceRun {
             ("began", &began),
             ("sha256", &self.fingerprint),
             ("resolved", &self.resolved_by),
+            ("keep", &keep),
         ];
         let word = |(field, value): (&str, &Option<String>)| {
             Some(format!(" {field}={}", utf8_percent_encode(value.as_ref()?, RESERVED)))
@@ -95,6 +99,7 @@ impl OnceRun {
                 "began" => run.began = value.parse().ok(),
                 "sha256" => run.fingerprint = text(),
                 "resolved" => run.resolved_by = text(),
+                "keep" => run.keep = value.parse().ok(),
                 _ => {}
             }
         }

@@ -47,7 +47,7 @@ impl<T> UnknownRun<T> {
         self.listed.remaining
     }
 
-    /// Stores `result` for this run, for the [`remaining`](Self::remaining) time, or else forever.
+    /// Stores `result` for this run, for as long as [`Once::resolve_run`] does.
     /// Returns `false`, and changes nothing, if somebody else has settled or repeated the run.
     ///
     /// # Errors

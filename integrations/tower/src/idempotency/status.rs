@@ -213,7 +213,7 @@ impl Idempotency {
             }
             Ok(response.map(|response| Record { state: RecordState::Done(response), ..record }))
         };
-        let edit = self.record_call(&run.record_key)?.edit::<RecordGuard>(expiry, change);
+        let edit = self.record_call(&run.record_key)?.edit::<RecordGuard>(|_| expiry, change);
         Ok(Box::pin(edit).await?.as_ref().is_some_and(is_run))
     }
 }

@@ -32,7 +32,7 @@ impl<G: DriverGuard> BegunRun<G> {
             effects.is_once = true;
             effects.is_marked_by_option = options.on_error == Some(OnError::Unknown);
         });
-        Self { locked, begun: Box::new(begun), expiry: options.done_expiry() }
+        Self { locked, expiry: options.done_expiry(begun.run()), begun: Box::new(begun) }
     }
 
     /// Returns the guard of the lock.

@@ -186,13 +186,15 @@ async fn status_follows_a_run_and_resolve_replaces_only_an_unknown_outcome() {
 
     assert!(operator.resolve(&3).await.unwrap());
     assert!(!operator.resolve(&4).await.unwrap());
-    // The operator has stated no `keep`, and the unknown outcome had no expiry.
-    store.advance(secs(400 * DAY)).await;
+    // The operator has stated no `keep`, so that of the run applies.
+    store.advance(secs(6 * DAY)).await;
     let OnceStatus::Done { run, result, .. } = operator.status().await.unwrap() else {
         panic!("not done")
     };
     assert_eq!((result, run.fingerprint(), run.resolved_by()), (3, Some(sha256), Some("operator")));
     assert_eq!(next_caller(&store).await.unwrap(), 3);
+    store.advance(secs(2 * DAY)).await;
+    assert_eq!(operator.status().await.unwrap(), OnceStatus::Missing);
 }
 
 #[tokio::test]
