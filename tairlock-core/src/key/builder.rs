@@ -16,10 +16,12 @@ const EMPTY: &str = "%_";
 /// Returns whether a value in `key` was empty.
 ///
 /// `format!`, a shell and a raw value leave no mark but a colon at the end. Two colons there may be
-/// the end of an IPv6 address.
+/// the end of an IPv6 address. A key that is not text, such as a digest, has both marks by chance.
 pub(crate) fn has_empty_value(key: &[u8]) -> bool {
-    let lacks_last_value = key.ends_with(b":") && !key.ends_with(b"::");
-    lacks_last_value || key.windows(EMPTY.len()).any(|part| part == EMPTY.as_bytes())
+    str::from_utf8(key).is_ok_and(|key| {
+        let lacks_last_value = key.ends_with(':') && !key.ends_with("::");
+        !key.contains(char::is_control) && (lacks_last_value || key.contains(EMPTY))
+    })
 }
 
 /// A value in a key: everything that is [`Display`].

@@ -128,7 +128,7 @@ async fn key_that_only_resembles_an_empty_value_is_accepted() {
     for id in ["%_", "_", ":", " "] {
         assert_eq!(charge(&client, id, 30, "EUR".into()).await.unwrap(), 30);
     }
-    for key in ["jobs::daily", "network:fe80::"] {
+    for key in [&b"jobs::daily"[..], b"network:fe80::", b"digest:\xff%_:", b"number:\0\0\0:"] {
         assert_eq!(client.job(key).run(|_| async { Outcome::Ok(7) }).await.unwrap(), 7);
     }
 }
