@@ -21,6 +21,8 @@ pub struct OnceOptions {
     pub reruns: bool,
     /// The age from which such a run may be repeated.
     pub rerun_age: Option<Duration>,
+    /// The name of a function that states another `name`. Its earlier records have this one.
+    pub function: Option<&'static str>,
     /// The SHA-256 of the chosen arguments, in hexadecimal.
     pub(crate) fingerprint: Option<String>,
 }

@@ -82,6 +82,9 @@ async fn renamed_function_keeps_its_records_by_its_old_name() {
     let client = TestStore::new().client();
     charge(&client, "1", 30, "EUR".into()).await.unwrap();
     assert_eq!(bill(&client, 1).await.unwrap(), 30);
+    // The rename was deployed before the refusal showed that it needs a `name`.
+    client.job("order:2").name("bill").run(|_| async { Outcome::Ok(40) }).await.unwrap();
+    assert_eq!(bill(&client, 2).await.unwrap(), 40);
 }
 
 #[track_caller]
