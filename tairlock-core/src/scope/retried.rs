@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::reentrancy::for_each_held;
-use crate::{ConfigError, Lease};
+use crate::{ConfigError, Key, Lease};
 
 thread_local! {
     /// The retry loops whose attempts are being polled, the innermost last.
@@ -25,7 +25,9 @@ pub struct RetriedConflicts(Arc<(Vec<Lease>, Mutex<Attempt>)>);
 #[derive(Debug, Default)]
 struct Attempt {
     conflicts: usize,
-    has_committed: bool,
+    commits: usize,
+    /// The value that the attempt has created last.
+    created: Option<Key>,
     /// Whether no commit and no other error has followed the last conflict.
     ends_in_conflict: bool,
 }
@@ -47,13 +49,16 @@ impl RetriedConflicts {
         self.with_attempt(|it| it.ends_in_conflict)
     }
 
-    /// Checks that the attempt that has returned a conflict may be followed by another one.
+    /// Checks that the attempt that has returned a conflict about `key` may be followed by another
+    /// one. It may have created that very value, which the next attempt finds.
     ///
     /// # Errors
     /// [`ConfigError::ConflictAfterWrite`] if it has committed a write, which the next one would
     /// repeat. Its conflict has cut work in half, and stays a failed call.
-    pub fn check_repeatable(&self) -> Result<(), ConfigError> {
-        let has_committed = self.with_attempt(|it| it.has_committed);
+    pub fn check_repeatable(&self, key: Option<&Key>) -> Result<(), ConfigError> {
+        let has_committed = self.with_attempt(|it| {
+            it.commits > usize::from(key.is_some() && key == it.created.as_ref())
+        });
         if has_committed { Err(ConfigError::ConflictAfterWrite) } else { Ok(()) }
     }
 
@@ -95,10 +100,17 @@ pub(super) fn note_commit() {
     _ = POLLED.try_with(|all| {
         for each in all.borrow().iter() {
             each.with_attempt(|it| {
-                it.has_committed = true;
+                it.commits += 1;
                 it.ends_in_conflict = false;
             });
         }
+    });
+}
+
+/// Notes that the last commit has created the value at `key`.
+pub(crate) fn note_creation(key: &Key) {
+    _ = POLLED.try_with(|all| {
+        all.borrow().iter().for_each(|each| each.with_attempt(|it| it.created = Some(key.clone())));
     });
 }
 

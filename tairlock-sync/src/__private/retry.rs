@@ -174,7 +174,7 @@ impl RetryLoop {
     /// [`Error::Exhausted`]; [`Error::Config`] if the attempt has committed a write.
     pub fn backoff(&mut self, key: Option<Key>) -> Result<(), Error> {
         let budget = self.budget.as_mut().map_err(|error| error.clone())?;
-        self.conflicts.check_repeatable()?;
+        self.conflicts.check_repeatable(key.as_ref())?;
         let at = budget.after_conflict(self.clock.now(), key)?;
         self.conflicts.withdraw();
         if self.clock.now() < at {

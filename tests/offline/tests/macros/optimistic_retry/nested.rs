@@ -150,6 +150,22 @@ macro_rules! repeated_writes {
             }
 
             #[$test]
+            $($async)? fn conflict_on_a_value_that_was_just_created_is_retried() {
+                #[optimistic_retry]
+                $($async)? fn add(client: &Client, runs: &mut u64) -> Result<u64, Error> {
+                    let value = client.versioned::<i64>("to");
+                    _ = value.create(&0)$($await)*;
+                    let found = value.read()$($await)*?.unwrap();
+                    *runs += 1;
+                    // The first attempt has an outdated version.
+                    value.compare_and_set(&(found.value + 1), found.version + 2 - *runs)$($await)*
+                }
+                let client = &Client::in_memory();
+                add(client, &mut 0)$($await)*.unwrap();
+                assert_eq!(number(client, "to")$($await)*, Some(1));
+            }
+
+            #[$test]
             $($async)? fn conflict_after_a_write_is_not_retried() {
                 for way in 0..5 {
                     let client = &Client::in_memory();
