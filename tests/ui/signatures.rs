@@ -352,7 +352,7 @@ async fn with_or_else(Job { id, .. }: Job<String>) -> Output {
     Ok(id)
 }
 
-#[run_once(key = "k", keep = "24h", on_error = retry)]
+#[run_once(key = "k", keep = "24h", on_error = retry, on_cancel = drop)]
 async fn once(Job { id, .. }: Job<String>) -> Output {
     Ok(id)
 }

@@ -108,7 +108,7 @@ macro_rules! attributes {
                 using = client,
                 wait = "140s"
             )]
-            $($async_)? fn print_label(client: &Client, id: u64, call: u64) -> Result<u64, Error> {
+            $($async_)? fn print_label(client: Client, id: u64, call: u64) -> Result<u64, Error> {
                 Ok(call)
             }
 
@@ -126,7 +126,7 @@ macro_rules! attributes {
                         let refusals = [
                             kind(edit_order(&client, 0)$($await_)*),
                             kind(credit(&client, 0)$($await_)*),
-                            kind(print_label(&client, 0, 0)$($await_)*),
+                            kind(print_label(client.clone(), 0, 0)$($await_)*),
                         ];
                         assert_eq!(refusals, [BackendErrorKind::Unsupported; 3]);
                     }
@@ -134,7 +134,7 @@ macro_rules! attributes {
                     for (id, call) in (0..4).flat_map(|id| [(id, 1), (id, 2)]) {
                         assert!(edit_order(&client, id)$($await_)*.unwrap());
                         assert_eq!(credit(&client, id)$($await_)*.unwrap(), 5 * call);
-                        assert_eq!(print_label(&client, id, call)$($await_)*.unwrap(), 1);
+                        assert_eq!(print_label(client.clone(), id, call)$($await_)*.unwrap(), 1);
                     }
                 }
             }

@@ -4,7 +4,7 @@ use std::{future::pending, panic::AssertUnwindSafe};
 
 use futures_util::{FutureExt as _, future::poll_immediate};
 use redis::Commands as _;
-use tairlock::{Client, Error, LossReason, distributed_lock, run_once, testing::TestStore};
+use tairlock::{Client, Error, LossReason, distributed_lock, testing::TestStore};
 use tairlock_tests::{HANG_TIMEOUT, Proxy, real_time::wait_until};
 use tokio::task::yield_now;
 
@@ -45,31 +45,12 @@ async fn dropped_body_gets_one_warning_unless_on_cancel_is_written() {
     async fn decided(client: Client, id: u32) -> Result<(), Error> {
         pending().await
     }
-    #[run_once(key = "d:{id}", keep = "24h", on_error = retry, using = client)]
-    #[distributed_lock(key = "e", using = client)]
-    async fn undecided_once(client: Client, id: u32) -> Result<(), Error> {
-        pending().await
-    }
-    #[run_once(key = "f:{id}", keep = "24h", on_error = retry, using = client, on_cancel = drop)]
-    #[distributed_lock(key = "g:{id}", using = client)]
-    async fn decided_once(client: Client, id: u32) -> Result<(), Error> {
-        pending().await
-    }
     let store = store();
-    let elsewhere = store.hold("e");
-    cancel(undecided_once(store.client(), 0)).await;
-    assert_eq!(warnings("undecided_once"), 0, "its body has not begun");
-    drop(elsewhere);
     for id in 1..=3 {
         cancel(undecided(store.client(), id)).await;
         cancel(decided(store.client(), id)).await;
-        cancel(undecided_once(store.client(), id)).await;
-        cancel(decided_once(store.client(), id)).await;
     }
-    assert_eq!(
-        ["undecided", "decided", "undecided_once", "decided_once"].map(warnings),
-        [1, 0, 1, 0]
-    );
+    assert_eq!(["undecided", "decided"].map(warnings), [1, 0]);
 }
 
 #[tokio::test]

@@ -47,7 +47,7 @@ fn body_that_is_cut_off_is_reported_under_each_kind_of_lock() {
     async fn several(client: Client, key: &'static str) -> Result<(), Error> {
         pending().await
     }
-    #[run_once(key = key, keep = "24h", on_error = retry, using = client, on_cancel = finish)]
+    #[run_once(key = key, keep = "24h", on_error = retry, using = client)]
     async fn run(client: Client, key: &'static str) -> Result<(), Error> {
         pending().await
     }

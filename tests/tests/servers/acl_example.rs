@@ -26,7 +26,7 @@ async fn reserve(client: &Client, #[value] left: &mut u32, sku: &str) -> Result<
     using = client,
     wait = HANG_TIMEOUT
 )]
-async fn export_orders(client: &Client, day: u64, result: u32) -> Result<u32> {
+async fn export_orders(client: Client, day: u64, result: u32) -> Result<u32> {
     Ok(result)
 }
 
@@ -61,8 +61,8 @@ async fn example_user_runs_the_three_attributes_without_a_refusal() -> Result<()
 
         assert_eq!(reserve(&client, "tea").await?, 9);
         assert_eq!(reserve(&client, "tea").await?, 8);
-        assert_eq!(export_orders(&client, 7, 1).await?, 1);
-        assert_eq!(export_orders(&client, 7, 2).await?, 1);
+        assert_eq!(export_orders(client.clone(), 7, 1).await?, 1);
+        assert_eq!(export_orders(client.clone(), 7, 2).await?, 1);
 
         // The client hides some refusals, for example by polling, so ask the server.
         let refusals: Vec<redis::Value> = redis::cmd("ACL").arg("LOG").query(&mut server.cli())?;

@@ -20,4 +20,24 @@ async fn other_word() -> Result<(), Error> {
     Ok(())
 }
 
+#[run_once(key = "k", keep = "7d", on_error = retry)]
+async fn borrows(name: Option<&str>) -> Result<(), Error> {
+    Ok(())
+}
+
+struct Till;
+
+impl Till {
+    #[tairlock::distributed_lock(key = "till")]
+    #[run_once(key = "k", keep = "7d", on_error = retry)]
+    async fn borrows_self(&self) -> Result<(), Error> {
+        Ok(())
+    }
+}
+
+#[run_once(key = "k", keep = "7d", on_error = retry)]
+async fn is_not_send(count: std::rc::Rc<u8>) -> Result<u8, Error> {
+    Ok(*count)
+}
+
 fn main() {}

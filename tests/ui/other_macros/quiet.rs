@@ -66,17 +66,17 @@ impl Api {
         charge().await
     }
 
-    #[run_once(key = "plain", keep = "24h", on_error = retry)]
+    #[run_once(key = "plain", keep = "24h", on_error = retry, on_cancel = drop)]
     async fn plain(&self) -> Result<u64, Error> {
         Ok(7)
     }
 
-    #[run_once(key = "page", keep = "24h", on_error = retry)]
+    #[run_once(key = "page", keep = "24h", on_error = retry, on_cancel = drop)]
     async fn page(&self) -> PagedResult<u64> {
         vec![7]
     }
 
-    #[run_once(key = "nested", keep = "24h", on_error = retry)]
+    #[run_once(key = "nested", keep = "24h", on_error = retry, on_cancel = drop)]
     async fn nested(&self) -> async_graphql::Result<Result<u64, String>> {
         Ok(Ok(7))
     }

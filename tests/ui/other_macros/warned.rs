@@ -10,12 +10,12 @@ pub struct Api;
 
 #[Object]
 impl Api {
-    #[run_once(key = "charge:{id}", keep = "24h", on_error = retry)]
+    #[run_once(key = "charge:{id}", keep = "24h", on_error = retry, on_cancel = drop)]
     async fn charge(&self, id: u64) -> AppResult<u64> {
         Ok(id)
     }
 
-    #[run_once(key = "refund:{id}", keep = "24h", on_error = retry)]
+    #[run_once(key = "refund:{id}", keep = "24h", on_error = retry, on_cancel = drop)]
     async fn refund(&self, id: u64) -> Charged {
         Ok(id)
     }

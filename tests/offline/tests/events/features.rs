@@ -36,7 +36,7 @@ pub(crate) enum Driver {
 
 /// Defines a module with a call of each feature, for one driver.
 macro_rules! calls {
-    ($module:ident, $krate:ident, [$($async:tt)?], [$($await:tt)*], $run:ident) => {
+    ($module:ident, $krate:ident, [$($async:tt)?], [$($await:tt)*], $run:ident $(, $on_cancel:ident)?) => {
         mod $module {
             use $krate::{Client, Error, distributed_lock, optimistic_retry, run_once};
 
@@ -90,7 +90,7 @@ macro_rules! calls {
                 Ok(())
             }
 
-            #[run_once(key = "job", keep = "24h", on_error = retry, wait = 20, using = client)]
+            #[run_once(key = "job", keep = "24h", on_error = retry, wait = 20, using = client $(, on_cancel = $on_cancel)?)]
             $($async)? fn once(client: &Client, body: &Body) -> Result<u32, Error> {
                 body.$run()$($await)*;
                 Ok(7)
@@ -99,7 +99,7 @@ macro_rules! calls {
     };
 }
 
-calls!(asynchronous, tairlock, [async], [.await], run);
+calls!(asynchronous, tairlock, [async], [.await], run, drop);
 calls!(blocking, tairlock_sync, [], [], run_blocking);
 
 pub(crate) async fn request(client: tairlock::Client, body: Body) -> Caller {

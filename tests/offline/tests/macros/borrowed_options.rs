@@ -11,12 +11,13 @@ macro_rules! found {
 
 /// Defines `add`, which has each form of expression. `$passed` arrives in an invisible group.
 macro_rules! define_add {
-    ($client:ident, $passed:expr, $($asyncness:tt)?) => {
+    ($client:ident, $passed:expr, $($asyncness:tt $on_cancel:ident)?) => {
         #[run_once(
             key = "branch:run",
             keep = "24h",
             on_error = retry,
-            using = $client().context("missing")?
+            using = $client().context("missing")?,
+            $(on_cancel = $on_cancel)?
         )]
         #[distributed_lock(key = "branch:a", using = ($client().context("missing")?))]
         #[distributed_lock(key = "branch:b", using = $passed)]
@@ -39,7 +40,7 @@ async fn async_options_take_a_reference_from_a_branch() {
     fn connected() -> Option<&'static tairlock::Client> {
         Some(crate::client())
     }
-    define_add!(connected, connected().context("missing")?, async);
+    define_add!(connected, connected().context("missing")?, async drop);
     let guard = crate::client().lock("branch").acquire().await.unwrap();
     assert_eq!(add(None).await.unwrap_err().to_string(), "missing");
     assert_eq!(crate::assert_send(add(Some(guard.lease()))).await.unwrap(), 1);

@@ -47,7 +47,8 @@ async fn associated_future_runs_once_and_under_the_lock() {
             keep = "24h",
             on_error = retry,
             using = client(),
-            or_else = Err
+            or_else = Err,
+            on_cancel = drop
         )]
         #[distributed_lock(key = "alias:job", using = client(), or_else = Err)]
         fn start(&mut self, id: u8) -> Self::Future {

@@ -15,7 +15,7 @@ struct Shop {
 }
 
 impl Shop {
-    #[run_once(key = "invoice:{id}", keep = "24h", using = self.client, attempt = attempt)]
+    #[run_once(key = "invoice:{id}", keep = "24h", using = self.client, attempt = attempt, on_cancel = drop)]
     async fn pay(&self, id: &str, outcome: String) -> anyhow::Result<u32> {
         let payment = self.payments.fetch_add(1, Ordering::SeqCst);
         tokio::task::yield_now().await;
@@ -68,7 +68,7 @@ async fn update_and_lock_below_it_run_once() {
         *balance += id;
         Ok(*balance)
     }
-    #[run_once(key = "once:report", keep = "24h", on_error = retry, codec = text, using = client())]
+    #[run_once(key = "once:report", keep = "24h", on_error = retry, codec = text, using = client(), on_cancel = drop)]
     #[distributed_lock(key = "once:printer", using = client())]
     async fn report(text: &str) -> LockResult<String> {
         Ok(text.to_owned())
@@ -81,7 +81,7 @@ async fn update_and_lock_below_it_run_once() {
 
 #[tokio::test]
 async fn nested_call_and_bad_options_fail_at_once() {
-    #[run_once(key = key, keep = keep, on_error = retry, wait = "1h", using = client())]
+    #[run_once(key = key, keep = keep, on_error = retry, wait = "1h", using = client(), on_cancel = drop)]
     async fn nested(key: &str, keep: Duration) -> LockResult {
         client().job(key).run(|_| async { unreachable!("its lock is held") }).await
     }
@@ -100,7 +100,7 @@ async fn method_of_an_async_trait_runs_once() {
     }
     #[async_trait::async_trait]
     impl Mailer for Client {
-        #[run_once(key = "mail", keep = "24h", on_error = retry, using = self)]
+        #[run_once(key = "mail", keep = "24h", on_error = retry, using = self, on_cancel = drop)]
         async fn send(&self, text: &str) -> LockResult<usize> {
             Ok(text.len())
         }

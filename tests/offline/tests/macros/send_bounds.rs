@@ -110,7 +110,7 @@ fn test_kit(store: &TestStore, [first, second]: [impl Future + Send; 2]) {
 }
 
 fn attributes<A: Clone + Send, E: From<Error> + Send>(argument: A) {
-    #[run_once(key = "once", keep = "24h", on_error = retry)]
+    #[run_once(key = "once", keep = "24h", on_error = retry, on_cancel = drop)]
     #[distributed_lock(key = "lock")]
     #[optimistic_retry(key = "value")]
     async fn stacked<A: Clone, E: From<Error>>(

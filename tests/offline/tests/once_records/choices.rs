@@ -90,7 +90,7 @@ fn error_leaves_the_outcome_unknown_on_request_unless_the_body_clears_it() {
 
 #[tokio::test]
 async fn busy_lock_below_the_attribute_leaves_no_unknown_outcome() {
-    #[run_once(key = "k", keep = "1h", on_error = unknown, using = client)]
+    #[run_once(key = "k", keep = "1h", on_error = unknown, using = client, on_cancel = drop)]
     #[distributed_lock(key = "mailer", wait = 0, using = client)]
     async fn send(client: &Client, runs: &Runs) -> Outcome {
         runs.add();
@@ -109,7 +109,7 @@ async fn busy_lock_below_the_attribute_leaves_no_unknown_outcome() {
 
 #[tokio::test]
 async fn body_that_cannot_fail_needs_no_on_error() {
-    #[run_once(key = "k", keep = "1h", or_else = |_| Ok(0), using = client)]
+    #[run_once(key = "k", keep = "1h", or_else = |_| Ok(0), using = client, on_cancel = drop)]
     async fn count(client: &Client, runs: &Runs) -> Result<u32, Infallible> {
         Ok(runs.add())
     }

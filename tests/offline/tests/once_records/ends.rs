@@ -147,7 +147,7 @@ async fn begun_that_arrives_after_its_cancellation_is_undone() {
 
 #[tokio::test]
 async fn body_with_on_cancel_finish_outlives_its_caller() {
-    #[run_once(key = "k", keep = "24h", on_error = retry, on_cancel = finish, using = client)]
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
     async fn pay(client: Client, bank: oneshot::Receiver<u32>) -> Outcome {
         Ok(bank.await.unwrap())
     }
@@ -218,7 +218,8 @@ async fn confirmed_run_is_not_repeated_after_a_failover() {
         keep = "24h",
         on_error = retry,
         confirm = Confirm::replicas(1),
-        using = store.client()
+        using = store.client(),
+        on_cancel = drop
     )]
     async fn pay(store: &TestStore, replicas_at_end: u32) -> Outcome {
         store.set_replicas(replicas_at_end);
@@ -255,7 +256,7 @@ async fn begun_that_no_replica_has_is_undone_and_runs_no_body() {
 
 #[tokio::test]
 async fn run_beyond_max_hold_is_unknown_until_it_ends() {
-    #[run_once(key = "k", keep = "24h", on_error = retry, max_hold = "1m", using = store.client())]
+    #[run_once(key = "k", keep = "24h", on_error = retry, max_hold = "1m", using = store.client(), on_cancel = drop)]
     async fn slow(store: &TestStore) -> Outcome {
         store.advance(secs(61)).await;
         let status = store.machine("b").once::<u32>("k").status().await?;

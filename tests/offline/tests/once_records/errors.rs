@@ -88,7 +88,7 @@ async fn failed_call_is_unknown_only_after_a_commit() {
 
 #[tokio::test]
 async fn own_error_after_a_commit_is_unknown() {
-    #[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = client, on_cancel = drop)]
     async fn redeem(client: &Client) -> Outcome {
         debit(client).await?;
         Err(DECLINED)
@@ -161,13 +161,13 @@ async fn body_clears_only_the_commits_that_it_has_made_so_far() {
 
 #[tokio::test]
 async fn exhausted_update_is_unknown_if_its_body_may_not_be_repeated() {
-    #[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = client, on_cancel = drop)]
     #[optimistic_retry(key = "a", default = 0, max_attempts = attempts, using = client)]
     async fn one(#[value] a: &mut u32, client: &Client, attempts: u32) -> Outcome {
         *a += 1;
         Ok(*a)
     }
-    #[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = client, on_cancel = drop)]
     #[optimistic_retry(keys = ["a", "b"], default = 0, max_attempts = attempts, using = client)]
     async fn two(
         #[value] a: &mut u32,
@@ -213,14 +213,14 @@ async fn body_withdraws_its_own_mark_but_not_that_of_an_earlier_run() {
 
 #[tokio::test]
 async fn skipped_body_is_not_stored_but_its_callers_success_is() {
-    #[run_once(key = "settle:{day}", keep = "24h", on_error = retry, using = client)]
+    #[run_once(key = "settle:{day}", keep = "24h", on_error = retry, using = client, on_cancel = drop)]
     #[distributed_lock(key = "busy", on_busy = skip, using = client)]
     async fn settle(client: &Client, day: u32, runs: &Runs) -> Outcome<Option<u32>> {
         Ok(Some(runs.add()))
     }
     #[distributed_lock(key = "busy", on_busy = skip, using = client, or_else = |error| panic!("{error}"))]
     async fn refresh(client: &Client) {}
-    #[distributed_lock(key = "outer:{id}", using = client)]
+    #[distributed_lock(key = "outer:{id}", using = client, on_cancel = drop)]
     #[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
     async fn pay(client: &Client, id: u32, runs: &Runs) -> Outcome {
         assert_eq!(settle(client, 2, runs).await?, None);
@@ -239,7 +239,7 @@ async fn skipped_body_is_not_stored_but_its_callers_success_is() {
 
 #[tokio::test]
 async fn result_of_or_else_is_not_stored() {
-    #[run_once(key = "k", keep = "24h", on_error = retry, using = store.client())]
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = store.client(), on_cancel = drop)]
     #[optimistic_retry(key = "missing", or_else = |_| Ok(0), using = store.client())]
     async fn not_found(#[value] value: &mut u32, store: &TestStore) -> Outcome {
         Ok(*value)
@@ -249,7 +249,8 @@ async fn result_of_or_else_is_not_stored() {
         keep = "24h",
         on_error = retry,
         or_else = |_| Err(503),
-        using = store.client()
+        using = store.client(),
+        on_cancel = drop
     )]
     #[distributed_lock(key = "inner", or_else = |_| Ok(0), using = store.client())]
     async fn killed(store: &TestStore) -> Result<u32, u16> {
@@ -292,7 +293,8 @@ async fn unknown_outcome_and_other_work_are_not_skipped() {
         on_error = retry,
         on_busy = skip,
         fingerprint = "{cents}",
-        using = client
+        using = client,
+        on_cancel = drop
     )]
     async fn pay(client: &Client, cents: u32) -> Outcome<Option<u32>> {
         Ok(Some(cents))

@@ -15,7 +15,7 @@ const DAY: u64 = 24 * 3_600;
     fingerprint = "{cents}:{currency}",
     using = client
 )]
-async fn charge(client: &Client, id: &str, cents: u32, currency: String) -> Outcome {
+async fn charge(client: Client, id: &'static str, cents: u32, currency: String) -> Outcome {
     Ok(cents)
 }
 
@@ -23,20 +23,20 @@ async fn charge(client: &Client, id: &str, cents: u32, currency: String) -> Outc
 async fn other_arguments_are_an_error_if_both_calls_have_a_fingerprint() {
     let (client, log) = (TestStore::new().client(), Log::start());
     for _ in 0..2 {
-        assert_eq!(charge(&client, "1", 30, "EUR".into()).await.unwrap(), 30);
+        assert_eq!(charge(client.clone(), "1", 30, "EUR".into()).await.unwrap(), 30);
     }
-    let other = charge(&client, "1", 30, "USD".into()).await;
+    let other = charge(client.clone(), "1", 30, "USD".into()).await;
     assert!(matches!(other, Err(Error::FingerprintMismatch { .. })), "{other:?}");
     let without = async |key| client.job(key).run(|_| async { Outcome::Ok(5) }).await.unwrap();
     assert_eq!([without("order:1").await, without("order:2").await], [30, 5]);
-    assert_eq!(charge(&client, "2", 30, "EUR".into()).await.unwrap(), 5);
+    assert_eq!(charge(client.clone(), "2", 30, "EUR".into()).await.unwrap(), 5);
     log.assert(&[]);
 }
 
 #[tokio::test]
 async fn record_names_the_function_that_ran() {
     let client = TestStore::new().client();
-    charge(&client, "1", 30, "EUR".into()).await.unwrap();
+    charge(client.clone(), "1", 30, "EUR".into()).await.unwrap();
     let status: OnceStatus<u32> = client.once("order:1").status().await.unwrap();
     let OnceStatus::Done { run, .. } = status else { panic!("{status:?}") };
     assert!(run.name().is_some_and(|name| name.ends_with("charge")), "{run:?}");
@@ -51,12 +51,12 @@ async fn record_of_another_function_is_refused_in_every_state() {
         rerun_unknown = true,
         using = client
     )]
-    async fn refund(client: &Client, id: u32) -> Outcome<()> {
+    async fn refund(client: Client, id: u32) -> Outcome<()> {
         unreachable!("the key is that of `charge`")
     }
     let client = &TestStore::new().client();
     let assert_refused = async |id| {
-        let error = refund(client, id).await.unwrap_err();
+        let error = refund(client.clone(), id).await.unwrap_err();
         let text = error.to_string();
         assert!(text.contains("belongs to `charge`, not to `refund`"), "{text}");
         assert!(
@@ -65,7 +65,7 @@ async fn record_of_another_function_is_refused_in_every_state() {
         );
         assert!(!error.is_transient() && error.key().is_some(), "{error:?}");
     };
-    charge(client, "1", 30, "EUR".into()).await.unwrap();
+    charge(client.clone(), "1", 30, "EUR".into()).await.unwrap();
     assert_refused(1).await;
     interrupt(&client.job("order:2").name("charge")).await;
     assert_refused(2).await;
@@ -76,15 +76,15 @@ async fn record_of_another_function_is_refused_in_every_state() {
 #[tokio::test]
 async fn renamed_function_keeps_its_records_by_its_old_name() {
     #[run_once(key = "order:{id}", keep = "24h", on_error = retry, name = "charge", using = client)]
-    async fn bill(client: &Client, id: u32) -> Outcome {
+    async fn bill(client: Client, id: u32) -> Outcome {
         Ok(0)
     }
     let client = TestStore::new().client();
-    charge(&client, "1", 30, "EUR".into()).await.unwrap();
-    assert_eq!(bill(&client, 1).await.unwrap(), 30);
+    charge(client.clone(), "1", 30, "EUR".into()).await.unwrap();
+    assert_eq!(bill(client.clone(), 1).await.unwrap(), 30);
     // The rename was deployed before the refusal showed that it needs a `name`.
     client.job("order:2").name("bill").run(|_| async { Outcome::Ok(40) }).await.unwrap();
-    assert_eq!(bill(&client, 2).await.unwrap(), 40);
+    assert_eq!(bill(client.clone(), 2).await.unwrap(), 40);
 }
 
 #[track_caller]
@@ -103,12 +103,12 @@ async fn empty_value_in_a_key_is_refused() {
         on_busy = skip,
         using = client
     )]
-    async fn ship(client: &Client, id: &str) -> Outcome<()> {
+    async fn ship(client: Client, id: &'static str) -> Outcome<()> {
         Ok(())
     }
     let client = TestStore::new().client();
-    assert_empty_value(charge(&client, "", 30, "EUR".into()).await);
-    assert_empty_value(ship(&client, "").await);
+    assert_empty_value(charge(client.clone(), "", 30, "EUR".into()).await);
+    assert_empty_value(ship(client.clone(), "").await);
     let built = KeyBuilder::new().value("").literal(":order").finish();
     for key in [&built[..], b"order:"] {
         assert_empty_value(client.job(key).run(|_| async { Ok(7) }).await);
@@ -129,7 +129,7 @@ fn blocking_calls_refuse_an_empty_value_and_another_name() {
 async fn key_that_only_resembles_an_empty_value_is_accepted() {
     let client = TestStore::new().machine_with("shop", |it| it.prefix("%_:"));
     for id in ["%_", "_", ":", " "] {
-        assert_eq!(charge(&client, id, 30, "EUR".into()).await.unwrap(), 30);
+        assert_eq!(charge(client.clone(), id, 30, "EUR".into()).await.unwrap(), 30);
     }
     for key in [&b"jobs::daily"[..], b"network:fe80::", b"digest:\xff%_:", b"number:\0\0\0:"] {
         assert_eq!(client.job(key).run(|_| async { Outcome::Ok(7) }).await.unwrap(), 7);

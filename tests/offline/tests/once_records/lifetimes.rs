@@ -88,12 +88,12 @@ async fn first_refusal_removes_the_expiry_of_a_record_and_nothing_else() {
 #[tokio::test]
 async fn result_that_is_kept_forever_has_no_expiry() {
     #[run_once(key = "k", keep = "forever", rerun_unknown = true, using = store.client())]
-    async fn migrate(store: &TestStore) -> Outcome {
-        assert_eq!(remaining(store).await, None);
+    async fn migrate(store: TestStore) -> Outcome {
+        assert_eq!(remaining(&store).await, None);
         Ok(7)
     }
     let store = TestStore::new();
-    migrate(&store).await.unwrap();
+    migrate(store.clone()).await.unwrap();
     assert_eq!(remaining(&store).await, None);
     assert_eq!(next_caller(&store).await.unwrap(), 7);
 

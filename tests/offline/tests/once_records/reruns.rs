@@ -15,7 +15,7 @@ use crate::{
 const AGE: Duration = secs(600);
 
 /// Returns 1 from a rerun, and 0 from a first run.
-#[run_once(key = "k", keep = "24h", rerun_unknown_after = "10m", attempt = attempt, using = client)]
+#[run_once(key = "k", keep = "24h", rerun_unknown_after = "10m", attempt = attempt, using = client, on_cancel = drop)]
 async fn pay(client: Client, runs: &Runs) -> Outcome {
     runs.add();
     tokio::task::yield_now().await;

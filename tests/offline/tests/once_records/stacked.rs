@@ -14,7 +14,7 @@ async fn locked(client: Client, runs: Runs) -> Outcome {
     Ok(runs.add())
 }
 
-#[run_once(key = "k", keep = "24h", on_error = retry, on_cancel = finish, using = client)]
+#[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
 #[distributed_lock(key = "account", using = client)]
 async fn finishing(client: Client, runs: Runs) -> Outcome {
     Ok(runs.add())
@@ -99,7 +99,7 @@ async fn cancellation_during_a_release_keeps_no_result_of_a_lost_lock() {
 
 #[tokio::test]
 async fn call_that_leaves_the_lock_of_its_caller_is_logged() {
-    #[run_once(key = "k", keep = "24h", on_error = retry, on_cancel = finish, using = client)]
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
     async fn pay(client: Client) -> Outcome {
         client.versioned::<u32>("slow").read().await.map(|_| 7)
     }
@@ -116,7 +116,7 @@ async fn call_that_leaves_the_lock_of_its_caller_is_logged() {
 
 #[tokio::test]
 async fn lower_lock_that_shares_the_lease_of_an_outer_run_hides_no_work() {
-    #[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = client, on_cancel = drop)]
     #[distributed_lock(key = "outer", reentrant = true, using = client)]
     async fn inner(client: &Client) -> Outcome {
         std::future::pending().await

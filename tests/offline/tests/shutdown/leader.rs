@@ -96,7 +96,7 @@ async fn body_that_panics_keeps_the_key_for_its_step_until_close() {
 
 #[tokio::test(start_paused = true)]
 async fn successor_waits_for_a_run_and_for_the_step_of_an_inner_leader() {
-    #[run_once(key = "run", keep = "24h", on_error = retry, using = client, on_cancel = finish)]
+    #[run_once(key = "run", keep = "24h", on_error = retry, using = client)]
     async fn run(client: Client) -> Result<(), Error> {
         sleep(secs(5)).await;
         Ok(())

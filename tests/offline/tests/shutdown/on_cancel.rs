@@ -1,4 +1,4 @@
-//! `#[distributed_lock(on_cancel = finish)]`.
+//! `on_cancel = finish`, which is the default of `#[run_once]`.
 
 use std::sync::{
     Arc,
@@ -195,4 +195,49 @@ async fn variable_with_the_name_of_the_clone_keeps_its_meaning() {
     assert_eq!(shop.local().await.unwrap(), [1, 2]);
     assert_eq!(shop.raw(2).await.unwrap(), [1, 2]);
     assert_eq!(shop.formatted(2).await.unwrap(), "1 2");
+}
+
+#[tairlock::run_once(key = "mail:{id}", keep = "24h", on_error = retry)]
+async fn mail(id: u32, jobs: Arc<Jobs>) -> Result<u32, Error> {
+    sleep(secs(30)).await;
+    Ok(jobs.0.fetch_add(1, Relaxed) + 1)
+}
+
+#[tokio::test(start_paused = true)]
+async fn run_finishes_by_default_and_keeps_the_lock_above_it() {
+    #[distributed_lock(key = "printer")]
+    #[tairlock::run_once(key = "label", keep = "24h", on_error = retry)]
+    async fn label(jobs: Arc<Jobs>) -> Result<u32, Error> {
+        sleep(secs(40)).await;
+        Ok(jobs.0.fetch_add(1, Relaxed) + 1)
+    }
+    let (store, jobs) = setup();
+    let _default = set_default(store.client());
+    assert!(timeout(secs(1), mail(1, Arc::clone(&jobs))).await.is_err());
+    assert!(timeout(secs(1), label(Arc::clone(&jobs))).await.is_err());
+    sleep(secs(20)).await;
+    store.assert_held("printer");
+    sleep(secs(30)).await;
+    assert_eq!(mail(1, Arc::clone(&jobs)).await.unwrap(), 1);
+    assert_eq!(label(jobs).await.unwrap(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn run_does_not_outlive_the_lock_of_its_caller() {
+    #[distributed_lock(key = "outbox")]
+    async fn dropping(jobs: Arc<Jobs>) -> Result<u32, Error> {
+        mail(1, jobs).await
+    }
+    #[distributed_lock(key = "other", on_cancel = finish)]
+    async fn finishing(jobs: Arc<Jobs>) -> Result<u32, Error> {
+        mail(2, jobs).await
+    }
+    let (store, jobs) = setup();
+    let _default = set_default(store.client());
+    assert!(timeout(secs(1), dropping(Arc::clone(&jobs))).await.is_err());
+    assert!(timeout(secs(1), finishing(Arc::clone(&jobs))).await.is_err());
+    sleep(secs(60)).await;
+    assert_eq!(mail(2, Arc::clone(&jobs)).await.unwrap(), 1);
+    let cut_off = mail(1, jobs).await;
+    assert!(matches!(cut_off, Err(Error::OutcomeUnknown { .. })), "{cut_off:?}");
 }

@@ -171,13 +171,13 @@ fn body_that_a_fallback_has_begun_gets_its_nested_lock() {
 async fn async_body_that_an_option_has_begun_gets_its_nested_lock() {
     use tairlock::{Client, distributed_lock, optimistic_retry, run_once};
 
-    #[run_once(key = "open", keep = "24h", on_error = retry, using = client)]
+    #[run_once(key = "open", keep = "24h", on_error = retry, using = client, on_cancel = drop)]
     async fn open(client: &Client) -> Result<u8, Error> {
         client.versioned::<u8>("debit").overwrite(&1).await?;
         tokio::time::sleep(secs(2)).await;
         client.lock("nested").acquire().await.map(|_| 1)
     }
-    #[run_once(key = "run", keep = "24h", on_error = retry, using = client)]
+    #[run_once(key = "run", keep = "24h", on_error = retry, using = client, on_cancel = drop)]
     #[distributed_lock(key = "job", using = client)]
     #[optimistic_retry(key = "count", using = client, default = open(client).await?)]
     async fn job(#[value] count: &mut u8, client: &Client) -> Result<(), Error> {

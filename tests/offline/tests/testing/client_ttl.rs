@@ -32,8 +32,8 @@ async fn reading(client: &Client) -> Result<u64, Error> {
 }
 
 #[run_once(key = "run", keep = "24h", on_error = retry, using = client)]
-async fn run(client: &Client) -> Result<u64, Error> {
-    ttl_of(client, "run").await
+async fn run(client: Client) -> Result<u64, Error> {
+    ttl_of(&client, "run").await
 }
 
 #[tokio::test]
@@ -43,7 +43,7 @@ async fn every_kind_inherits_it() {
     let ttls = [
         locked(&client).await,
         reading(&client).await,
-        run(&client).await,
+        run(client.clone()).await,
         ttl_of(&client, "leader").await,
         limited(&client).await,
     ];

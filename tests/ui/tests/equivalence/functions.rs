@@ -112,7 +112,8 @@ macro_rules! rows {
                 #[distributed_lock(key = key(), when = key().is_empty())] [] async),
             function!($signature "lock or_else"
                 #[distributed_lock(key = key(), or_else = Err)] [] async),
-            function!($signature "once" #[run_once(key = key(), keep = "24h", on_error = retry)] [] async),
+            function!($signature "once"
+                #[run_once(key = key(), keep = "24h", on_error = retry, on_cancel = drop)] [] async),
             function!($signature "update"
                 #[optimistic_retry(key = key(), default = 0)] [#[value] n: &mut u8,] async),
             $(

@@ -254,7 +254,7 @@ async fn finishing(it: Caller, id: u32, body: Step) -> Outcome {
     it.run(id, attempt, &body).await
 }
 
-#[run_once(key = "{id}", keep = "24h", ttl = it.ttl, attempt = attempt, using = it.client)]
+#[run_once(key = "{id}", keep = "24h", ttl = it.ttl, attempt = attempt, using = it.client, on_cancel = drop)]
 #[distributed_lock(key = "customer", ttl = it.ttl, using = it.client)]
 async fn over_lock(it: &Caller, id: u32, body: &Step) -> Outcome {
     it.run(id, attempt, body).await
@@ -273,13 +273,13 @@ async fn finishing_over_lock(it: Caller, id: u32, body: Step) -> Outcome {
     it.run(id, attempt, &body).await
 }
 
-#[run_once(key = "{id}", keep = "24h", ttl = it.ttl, attempt = attempt, using = it.client)]
+#[run_once(key = "{id}", keep = "24h", ttl = it.ttl, attempt = attempt, using = it.client, on_cancel = drop)]
 #[optimistic_retry(key = "account:0", default = Vec::new(), using = it.client)]
 async fn over_update(#[value] list: &mut Vec<usize>, it: &Caller, id: u32) -> Outcome {
     it.compute(id, &attempt, list).await
 }
 
-#[run_once(key = "{id}", keep = "24h", ttl = it.ttl, attempt = attempt, using = it.client)]
+#[run_once(key = "{id}", keep = "24h", ttl = it.ttl, attempt = attempt, using = it.client, on_cancel = drop)]
 #[distributed_lock(key = "customer", ttl = it.ttl, using = it.client)]
 #[optimistic_retry(key = "account:0", default = Vec::new(), using = it.client)]
 async fn over_lock_and_update(#[value] list: &mut Vec<usize>, it: &Caller, id: u32) -> Outcome {
@@ -287,7 +287,7 @@ async fn over_lock_and_update(#[value] list: &mut Vec<usize>, it: &Caller, id: u
 }
 
 #[expect(deprecated, reason = "this order is slow, and must still be safe")]
-#[run_once(key = "{id}", keep = "24h", ttl = it.ttl, attempt = attempt, using = it.client)]
+#[run_once(key = "{id}", keep = "24h", ttl = it.ttl, attempt = attempt, using = it.client, on_cancel = drop)]
 #[optimistic_retry(key = "account:0", default = Vec::new(), using = it.client)]
 #[distributed_lock(key = "customer", ttl = it.ttl, using = it.client)]
 async fn over_update_and_lock(#[value] list: &mut Vec<usize>, it: &Caller, id: u32) -> Outcome {

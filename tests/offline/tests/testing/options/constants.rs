@@ -21,7 +21,7 @@ functions! {
     }
 
     #[run_once(key = "k", keep = "24h", on_error = retry, fingerprint = UNFILLED, using = client)]
-    fn run(client: &Client, id: i64) -> Result<i64, Error> {
+    fn run(client: Client, id: i64) -> Result<i64, Error> {
         Ok(id)
     }
 }
@@ -33,7 +33,7 @@ async fn constant_with_a_placeholder_fails_the_call() {
         call!(lock(client, 1)),
         call!(locks(client, 1)),
         call!(update(client, 1)),
-        call!(run(client, 1)),
+        call!(run(client.clone(), 1)),
     ] {
         let Err(error @ Error::Config(_)) = refused else { panic!("{refused:?}") };
         assert!(error.to_string().contains("`{id}` in it, which is not replaced"), "{error}");

@@ -49,13 +49,13 @@ functions! {
     }
 
     #[run_once(key = "run", keep = "24h", on_error = retry, using = client)]
-    fn pay(client: &Client, receipt: u32) -> Result<u32, Error> {
+    fn pay(client: Client, receipt: u32) -> Result<u32, Error> {
         Ok(receipt)
     }
 
     /// Ends after its client has missed the replica.
     #[run_once(key = "run", keep = "24h", on_error = retry, using = store.client())]
-    fn pay_into_a_pause(store: &TestStore) -> Result<u32, Error> {
+    fn pay_into_a_pause(store: TestStore) -> Result<u32, Error> {
         store.set_replicas(0);
         assert!(call!(store.client().lock("other").try_acquire()).is_err());
         Ok(7)
@@ -84,9 +84,9 @@ async fn default_switches_on_with_the_first_replica() {
     call!(client.versioned("n").default(0).update(add_one)).unwrap();
     store.fail_over();
     assert_eq!(call!(stored(&store)), Some(1));
-    call!(pay(&client, 7)).unwrap();
+    call!(pay(client.clone(), 7)).unwrap();
     store.fail_over();
-    assert_eq!(call!(pay(&store.machine("other"), 8)).unwrap(), 7);
+    assert_eq!(call!(pay(store.machine("other"), 8)).unwrap(), 7);
     call!(store.advance(RENEWAL));
     assert_eq!(confirmed_ttl(store.server(), "old"), Some(GROWN));
 }
@@ -248,7 +248,7 @@ async fn failing_update_stores_nothing_after_the_first_miss() {
 #[tokio::test]
 async fn result_of_a_run_is_stored_during_a_pause() {
     let store = replicated();
-    assert_eq!(run!(store, pay_into_a_pause(&store)).unwrap(), 7);
+    assert_eq!(run!(store, pay_into_a_pause(store.clone())).unwrap(), 7);
     let value = store.client().versioned::<i64>("n").default(0);
     assert_explained(run!(store, value.update(add_one)), "nothing was written");
     assert_eq!(call!(stored(&store)), None);

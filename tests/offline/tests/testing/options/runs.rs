@@ -41,8 +41,8 @@ functions! {
         key = "k", ttl = TTL, max_hold = MAX_HOLD, keep = KEEP, confirm = BY_ONE,
         fingerprint = "{order}", attempt = attempt, using = store.client()
     )]
-    fn with_options(store: &TestStore, order: &str) -> Result<u64, Error> {
-        call!(work(store, attempt))
+    fn with_options(store: TestStore, order: &'static str) -> Result<u64, Error> {
+        call!(work(&store, attempt))
     }
 
     /// Leaves the outcome of the first run unknown.
@@ -61,7 +61,7 @@ functions! {
         attempt = attempt,
         using = store.client()
     )]
-    fn with_reruns(store: &TestStore, reruns: bool) -> Result<(), Error> {
+    fn with_reruns(store: TestStore, reruns: bool) -> Result<(), Error> {
         call!(break_off(attempt))
     }
 
@@ -72,7 +72,7 @@ functions! {
         attempt = attempt,
         using = store.client()
     )]
-    fn with_late_reruns(store: &TestStore) -> Result<(), Error> {
+    fn with_late_reruns(store: TestStore) -> Result<(), Error> {
         call!(break_off(attempt))
     }
 }
@@ -83,9 +83,9 @@ async fn run_obeys_its_options() {
         let store = TestStore::new();
         store.set_replicas(1);
         let once = store.client().job("k").ttl(TTL).max_hold(MAX_HOLD).keep(KEEP).confirm(BY_ONE);
-        let run = async |order: &str| match way {
+        let run = async |order: &'static str| match way {
             Way::Builder => call!(once.clone().fingerprint(order).run(|it| work(&store, it))),
-            Way::Attribute => call!(with_options(&store, order)),
+            Way::Attribute => call!(with_options(store.clone(), order)),
         };
         let first = run("tea").await.unwrap();
         store.fail_over();
@@ -104,7 +104,7 @@ async fn unknown_outcome_is_rerun_only_on_request() {
         let store = TestStore::new();
         let run = async |reruns| match way {
             Way::Builder => call!(store.client().job("k").rerun_unknown(reruns).run(break_off)),
-            Way::Attribute => call!(with_reruns(&store, reruns)),
+            Way::Attribute => call!(with_reruns(store.clone(), reruns)),
         };
         run(false).await.unwrap_err();
         assert!(matches!(run(false).await, Err(Error::OutcomeUnknown { .. })), "{way:?}");
@@ -119,7 +119,7 @@ async fn unknown_outcome_is_listed_and_rerun_only_at_its_age() {
         let client = store.client();
         let run = async || match way {
             Way::Builder => call!(client.job("k").rerun_unknown_after(AGE).run(break_off)),
-            Way::Attribute => call!(with_late_reruns(&store)),
+            Way::Attribute => call!(with_late_reruns(store.clone())),
         };
         run().await.unwrap_err();
         for (time, is_old) in [(AGE - secs(1), false), (secs(1), true)] {

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::secs;
 
-#[run_once(key = "invite:{user}", keep = "30d", on_cancel = finish, attempt = attempt)]
+#[run_once(key = "invite:{user}", keep = "30d", attempt = attempt)]
 async fn invite(mailer: Mailer, user: u64) -> anyhow::Result<()> {
     attempt.mark_unknown();
     let sent = isolate(TIMEOUT, mailer.send_invitation(user)).await;
@@ -121,9 +121,9 @@ fn batch_meets_the_ordinary_events() {
 }
 
 /// The test lasts less than an hour, so its keys need none.
-async fn send_digest(mailer: &Mailer, _hour: u64) -> anyhow::Result<()> {
+async fn send_digest(mailer: Mailer, _hour: u64) -> anyhow::Result<()> {
     isolate(TIMEOUT, outside::query()).await?;
-    invite_all(mailer, &mailer.subscribers).await
+    invite_all(&mailer, &mailer.subscribers).await
 }
 
 /// Pass `|| UNIX_EPOCH.elapsed().unwrap().as_secs()` as the clock.
@@ -131,7 +131,7 @@ async fn every_hour(mailer: Mailer, clock: impl Fn() -> u64) {
     loop {
         let hour = clock() / 3600;
         let mut next_call = (hour + 1) * 3600;
-        if let Err(error) = send_digest(&mailer, hour).await {
+        if let Err(error) = send_digest(mailer.clone(), hour).await {
             tracing::warn!("the digest may not be out: {error:#}");
             next_call = next_call.min(clock() + 60);
         }

@@ -12,7 +12,7 @@ use super::{
 
 static MAILS: Mutex<Vec<u64>> = Mutex::new(Vec::new());
 
-#[run_once(key = "report:{day}", keep = "7d", on_cancel = finish, attempt = attempt)]
+#[run_once(key = "report:{day}", keep = "7d", attempt = attempt)]
 async fn send_report(day: u64) -> Result<()> {
     attempt.mark_unknown(); // From here on, an error may hide a mail that was sent.
     send_mail(day).await
@@ -41,7 +41,7 @@ async fn timeout_of_the_mail_server_sends_once() {
     assert_eq!(*MAILS.lock().unwrap(), [1, 2]);
 }
 
-#[run_once(key = "export:{day}", keep = "7d", on_error = retry, on_cancel = finish)]
+#[run_once(key = "export:{day}", keep = "7d", on_error = retry)]
 async fn export_orders(day: u64) -> Result<()> {
     outside::send(day).await
 }

@@ -14,7 +14,7 @@ use super::{
     refusal::is_refusal,
 };
 
-#[run_once(key = "mail:{id}", keep = "7d", on_cancel = finish, attempt = attempt)]
+#[run_once(key = "mail:{id}", keep = "7d", attempt = attempt)]
 async fn send_beside_old_instances(id: u64) -> anyhow::Result<()> {
     attempt.mark_unknown();
     if !isolate(TIMEOUT, set_marker_if_absent(id)).await? {

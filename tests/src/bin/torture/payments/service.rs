@@ -152,7 +152,8 @@ impl Service {
         ttl = self.ttl,
         wait = self.wait,
         rerun_unknown = self.reruns(),
-        using = self.books.client
+        using = self.books.client,
+        on_cancel = drop
     )]
     async fn pay(&self, payment: u64) -> Result<String, Failure> {
         self.call_bank(payment).await
@@ -185,7 +186,7 @@ impl Service {
         self.call_bank_blocking(payment)
     }
 
-    #[run_once(key = key(payment), keep = "24h", on_error = retry, using = self.books.client)]
+    #[run_once(key = key(payment), keep = "24h", on_error = retry, using = self.books.client, on_cancel = drop)]
     async fn pay_plainly(&self, payment: u64) -> Result<String, Failure> {
         self.call_bank(payment).await
     }
