@@ -7,20 +7,20 @@ use tairlock::{
 
 use crate::{Log, Outcome, Runs, assert_unknown, jobs::Jobs as _, ms, next_caller, secs};
 
-#[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
+#[run_once(key = "k", keep = "24h", on_error = retry, using = client, on_cancel = drop)]
 #[distributed_lock(key = "outer", using = client)]
 #[distributed_lock(key = "account", using = client)]
 async fn locked(client: Client, runs: Runs) -> Outcome {
     Ok(runs.add())
 }
 
-#[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
+#[run_once(key = "k", keep = "24h", on_error = retry, on_cancel = finish, using = client)]
 #[distributed_lock(key = "account", using = client)]
 async fn finishing(client: Client, runs: Runs) -> Outcome {
     Ok(runs.add())
 }
 
-#[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
+#[run_once(key = "k", keep = "24h", on_error = retry, using = client, on_cancel = drop)]
 #[distributed_lock(key = "account", using = client)]
 #[optimistic_retry(key = "balance", default = 0, using = client)]
 async fn updating(#[value] balance: &mut u32, client: Client, runs: Runs) -> Outcome {
@@ -82,7 +82,7 @@ async fn cancellation_during_a_release_keeps_the_result() {
 
 #[tokio::test]
 async fn cancellation_during_a_release_keeps_no_result_of_a_lost_lock() {
-    #[run_once(key = "k", keep = "24h", on_error = retry, using = store.client())]
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = store.client(), on_cancel = drop)]
     #[distributed_lock(key = "outer", on_lost = finish, using = store.client())]
     #[distributed_lock(key = "account", on_lost = finish, using = store.client())]
     async fn losing(store: TestStore, lost: &'static str) -> Outcome {
@@ -99,7 +99,7 @@ async fn cancellation_during_a_release_keeps_no_result_of_a_lost_lock() {
 
 #[tokio::test]
 async fn call_that_leaves_the_lock_of_its_caller_is_logged() {
-    #[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
+    #[run_once(key = "k", keep = "24h", on_error = retry, on_cancel = finish, using = client)]
     async fn pay(client: Client) -> Outcome {
         client.versioned::<u32>("slow").read().await.map(|_| 7)
     }

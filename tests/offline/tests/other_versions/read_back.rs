@@ -8,7 +8,7 @@ use std::{
 
 use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
-use tairlock_sync::{Client, Codec, Error, Values};
+use tairlock_sync::{Client, Error, Values};
 
 use crate::jobs::Jobs as _;
 
@@ -38,10 +38,9 @@ where
         it.clone_from(value);
         Ok(())
     };
-    let ways: [&dyn Fn(u64) -> Result<(), Error>; 5] = [
+    let ways: [&dyn Fn(u64) -> Result<(), Error>; 4] = [
         &|_| stored.update(assign),
         &|_| Values::new((&stored,)).update(|(it,)| assign(it)),
-        &|_| client.versioned_with("k", Codec::LOSSY_JSON).update(assign),
         &|version| stored.compare_and_set(value, version).map(drop),
         &|_| stored.overwrite(value).map(drop),
     ];

@@ -72,7 +72,7 @@ async fn hold_lock() -> Output {
     pending().await
 }
 
-#[run_once(key = key(), keep = "24h", on_error = retry)]
+#[run_once(key = key(), name = "call", keep = "24h", on_error = retry, on_cancel = drop)]
 async fn hold_run() -> Output {
     pending().await
 }

@@ -74,7 +74,7 @@ impl Service {
         Ok(self.calls)
     }
     // `self` stays `self`, also inside a macro's arguments.
-    #[optimistic_retry(key = "rs:macros", using = self.client, default = 0)]
+    #[optimistic_retry(key = "rs:macros", using = self.client, default = 0, max_attempts = 1)]
     async fn in_macros(&self, #[value] n: &mut u64) -> LockResult<String> {
         *n += 1;
         Ok(format!("{} {:?}", self.calls, vec![self.shared().await.is_ok()]))
@@ -271,7 +271,7 @@ async fn generics_traits_and_recursion_compile() {
         list.extend(values);
         Ok((t, list.len()))
     }
-    #[optimistic_retry(key = "rs:recursive:{depth}", default = 0, using = client())]
+    #[optimistic_retry(key = "rs:recursive:{depth}", default = 0, max_attempts = 1, using = client())]
     async fn recursive(#[value] n: &mut u32, depth: u32) -> LockResult<u32> {
         if depth > 0 {
             *n += Box::pin(recursive(depth - 1)).await?;
