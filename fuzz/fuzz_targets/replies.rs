@@ -78,6 +78,7 @@ fn operation(key: Key, input: &mut Unstructured<'_>) -> Result<Op> {
             ttl,
             fenced: bool::arbitrary(input)?.then_some(FenceRetention::DEFAULT),
             adopts_permits: input.arbitrary()?,
+            is_holder: false,
             mode: *input.choose(&[EnterMode::Try, EnterMode::Join(None), EnterMode::Refresh])?,
             channel: bool::arbitrary(input)?.then_some(channel),
             offer: ttl,

@@ -140,7 +140,8 @@ impl Proxy {
     /// All commands received since the start or the last [`clear`](Self::clear), in order.
     ///
     /// An `INFO replication` that has joined a pipeline after the opening is left out, because it
-    /// depends on the time. [`count`](Self::count) and faults see it if they name it.
+    /// depends on the time. [`count`](Self::count) and faults see it if they name it. The same
+    /// holds for `INFO memory` and `INFO stats`, also in the opening.
     #[must_use]
     pub fn commands(&self) -> Vec<Command> {
         self.shared.lock().record.commands.clone()

@@ -170,7 +170,7 @@ pub(super) fn without_empty_variable(argument: Arg) -> Arg {
 }
 
 /// The environment variables that a command under a lock does not receive. It keeps the label, so that a job's locks have one name.
-pub(crate) const VARIABLES: [&str; 14] = [
+pub(crate) const VARIABLES: [&str; 15] = [
     "TAIRLOCK_URL",
     "TAIRLOCK_CLUSTER",
     "TAIRLOCK_SENTINEL",
@@ -185,4 +185,5 @@ pub(crate) const VARIABLES: [&str; 14] = [
     "TAIRLOCK_CONFIRM",
     "TAIRLOCK_TTL",
     "TAIRLOCK_COMMAND_SET",
+    "TAIRLOCK_ACCEPT_EVICTION",
 ];

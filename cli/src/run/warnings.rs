@@ -1,4 +1,4 @@
-//! The library's warnings about replicas, as messages. The command line has no log.
+//! The library's warnings about replicas and eviction, as messages. The command line has no log.
 
 use std::{fmt, sync::Once};
 
@@ -16,7 +16,7 @@ pub(super) fn listen() {
     _ = tracing::subscriber::set_global_default(Listener { unprotected: Once::new() });
 }
 
-/// Takes the warnings that name a `server` and a `cause`, and no span.
+/// Takes the warnings that name a `server`, with a `cause` or what it `evicts`, and no span.
 struct Listener {
     /// The library warns of each primary of a cluster that cannot wait, and one line is enough.
     unprotected: Once,
@@ -24,10 +24,11 @@ struct Listener {
 
 impl Subscriber for Listener {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        let has = |name: &&str| metadata.fields().field(name).is_some();
+        let has = |name: &str| metadata.fields().field(name).is_some();
         metadata.is_event()
             && (metadata.target(), *metadata.level()) == ("tairlock", Level::WARN)
-            && ["server", "cause"].iter().all(has)
+            && has("server")
+            && (has("cause") || has("evicts"))
     }
 
     fn event(&self, event: &Event<'_>) {
@@ -52,12 +53,14 @@ impl Subscriber for Listener {
     fn exit(&self, _: &Id) {}
 }
 
-/// A write that has not counted, or a server on which the client goes on without replicas.
+/// A write that has not counted, a server on which the client goes on without replicas, or one
+/// that can evict.
 #[derive(Default)]
 struct Warning {
     server: String,
     cause: String,
-    /// Only a write that has not counted has one.
+    evicts: Option<String>,
+    /// A server without replicas has none.
     remedy: Option<String>,
 }
 
@@ -66,6 +69,7 @@ impl Visit for Warning {
         match field.name() {
             "server" => value.clone_into(&mut self.server),
             "cause" => self.cause = in_flags(value),
+            "evicts" => self.evicts = Some(value.to_owned()),
             "remedy" => self.remedy = Some(in_flags(value)),
             _ => {}
         }
@@ -76,10 +80,15 @@ impl Visit for Warning {
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { server, cause, remedy } = self;
-        match remedy {
-            Some(remedy) => write!(f, "waiting for the replicas of {server}: {cause}; {remedy}"),
-            None => write!(
+        let Self { server, cause, evicts, remedy } = self;
+        match (remedy, evicts) {
+            (Some(remedy), Some(keys)) => {
+                write!(f, "{server} can evict {keys}, and once it does, `run` fails; {remedy}")
+            }
+            (Some(remedy), None) => {
+                write!(f, "waiting for the replicas of {server}: {cause}; {remedy}")
+            }
+            (None, _) => write!(
                 f,
                 "{server} cannot wait for replicas, so a failover can run the command twice: \
                  {cause}; connect directly to a server that has WAIT, as a user with `+wait`, or \

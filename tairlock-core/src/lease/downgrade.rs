@@ -13,7 +13,7 @@ pub fn op(lease: &Lease, ttl: Ttl) -> Op {
     let token = lease.token().clone().for_permits(Some(Permits::READ));
     let entry = QueueEntry::without_queue(lease.key(), &token, ttl, None);
     // A lock that was lost is not acquired again.
-    Op::Enter(QueueEntry { mode: EnterMode::Refresh, ..entry })
+    Op::Enter(QueueEntry { mode: EnterMode::Refresh, is_holder: true, ..entry })
 }
 
 /// Takes the reply.

@@ -23,6 +23,17 @@ pub fn log_cluster_node(server: &str, remedy: &str) {
     emit!(warn, server, remedy, "the server is a node of a cluster; keys of other nodes will fail");
 }
 
+/// Logs that `server` has a policy and a limit by which it `evicts` some kind of keys.
+pub fn log_server_can_evict(server: &str, evicts: &str, remedy: &str) {
+    emit!(
+        warn,
+        server,
+        evicts,
+        remedy,
+        "the server can evict keys; once it does, locks and new runs fail"
+    );
+}
+
 /// Logs that a callback gave no credentials or certificates for `server`.
 pub fn log_callback_failed(server: &str, error: &BackendError) {
     emit!(warn, server, %error, "the login was not renewed; the last one is used");

@@ -43,6 +43,7 @@ impl ClientBuilder {
     /// | `TAIRLOCK_PASSWORD_FILE`, `TAIRLOCK_SENTINEL_PASSWORD_FILE` | A file with the password of the servers, or of the sentinels. |
     /// | `TAIRLOCK_CA`, `TAIRLOCK_CERT`, `TAIRLOCK_CERT_KEY` | PEM files with the trusted CA certificates, the client's certificate and its key. They need the feature `rustls`. |
     /// | `TAIRLOCK_COMMAND_SET` | The [commands](Self::command_set) to use: `detect`, `scripts`, `redis`, `valkey` or `tair`. |
+    /// | `TAIRLOCK_ACCEPT_EVICTION` | `1` goes on with a server that has evicted keys. See [`accept_eviction`](Self::accept_eviction). |
     ///
     /// A variable overrides an option that you set before calling `env`, and an option that you set
     /// afterwards overrides the variable. An empty variable counts as unset. Password and
@@ -73,6 +74,7 @@ impl ClientBuilder {
             confirm_writes,
             ttl,
             command_set,
+            accept_eviction,
         } = match Environment::read(std::env::var_os) {
             Ok(environment) => environment,
             Err(error) => return self.with_address(|_| Err(error)),
@@ -94,6 +96,9 @@ impl ClientBuilder {
         }
         if let Some(ttl) = ttl {
             self = self.ttl(ttl);
+        }
+        if let Some(accepts) = accept_eviction {
+            self = self.accept_eviction(accepts);
         }
         if let Some(command_set) = command_set {
             self = self.command_set(command_set);

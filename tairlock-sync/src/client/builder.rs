@@ -200,6 +200,20 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets whether work goes on although the server has evicted keys. Defaults to `false`.
+    ///
+    /// A missing key proves nothing on such a server, so by default it counts as
+    /// [full](crate::BackendErrorKind::OutOfMemory). Grants fail until one TTL after its last
+    /// eviction. New runs fail until its `maxmemory-policy` is `noeviction`, and so does a value's
+    /// `default` under `allkeys-*`. Renewals, releases and replays go on.
+    ///
+    /// With `true`, a lock can have two holders, finished work can run again, and a value can fall
+    /// back to its default.
+    pub const fn accept_eviction(mut self, accepts: bool) -> Self {
+        self.config.accepts_eviction = accepts;
+        self
+    }
+
     /// Sets the TTL of every lock, run and election that does not set its own: 10 s to 1 h.
     /// Defaults to 10 s. For any other value, building fails with [`ConfigError::Setting`].
     ///

@@ -57,6 +57,7 @@ pub(super) fn client<E: Executor>(
     if let Some(confirm) = config.confirm {
         builder = builder.confirm(confirm);
     }
+    builder = builder.accept_eviction(config.accepts_eviction);
     if !config.confirms_writes {
         builder = builder.confirm_writes(false);
     }

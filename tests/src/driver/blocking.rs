@@ -55,7 +55,8 @@ impl Driver for BlockingDriver {
         if let Some(confirm) = config.confirm {
             builder = builder.confirm(confirm);
         }
-        if !config.confirms_writes {
+        builder = builder.accept_eviction(config.accepts_eviction);
+if !config.confirms_writes {
             builder = builder.confirm_writes(false);
         }
         builder = match config.endpoint().unwrap_or_else(|| Endpoint::Store(Default::default())) {

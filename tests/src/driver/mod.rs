@@ -147,6 +147,8 @@ pub struct Config {
     pub confirm: Option<Confirm>,
     /// Whether that covers the writes of values too, as it does by default.
     pub confirms_writes: bool,
+    /// Whether work goes on although the server has evicted keys.
+    pub accepts_eviction: bool,
     /// The retention of its fences, if not the default.
     pub fence_retention: Option<Duration>,
     /// The file from which its callback reads the password.
@@ -171,6 +173,7 @@ impl Default for Config {
             command_set: CommandSet::default(),
             confirm: None,
             confirms_writes: true,
+            accepts_eviction: false,
             fence_retention: None,
             password_file: None,
             password_lifetime: None,

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use super::record::{begins_with, text};
+use super::record::{begins_with, names_routine, text};
 
 /// A fault of a single command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +74,9 @@ impl Faults {
     /// Returns the fault for this command; a fault set by `once` is consumed. A command that
     /// `is_routine` consumes only one that names it.
     pub(super) fn take_for(&mut self, command: &[Vec<u8>], is_routine: bool) -> Option<Fault> {
-        let meets = |words: &str| begins_with(command, words) && !(is_routine && words.is_empty());
+        let meets = |words: &str| {
+            begins_with(command, words) && (!is_routine || names_routine(command, words))
+        };
         if let Some(nth) = self.once.iter().position(|(words, _)| meets(words)) {
             return Some(self.once.remove(nth).1);
         }

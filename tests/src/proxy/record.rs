@@ -75,10 +75,19 @@ pub(super) fn begins_with(command: &[Vec<u8>], words: &str) -> bool {
         .all(|word| rest.next().is_some_and(|next| next.eq_ignore_ascii_case(word.as_bytes())))
 }
 
-/// Returns whether `command` is the question for replicas that joins a pipeline once a second.
-/// Which pipeline that is depends on the speed of the machine.
+/// Returns whether `command` is a question for replicas or about eviction that joins a pipeline
+/// once a second. Which pipeline that is depends on the speed of the machine.
 pub(super) fn is_routine(command: &[Vec<u8>], trip: Trip) -> bool {
-    trip == Trip::Work && begins_with(command, "INFO replication")
+    (trip == Trip::Work && begins_with(command, "INFO replication")) || is_on_eviction(command)
+}
+
+fn is_on_eviction(command: &[Vec<u8>]) -> bool {
+    ["INFO memory", "INFO stats"].iter().any(|words| begins_with(command, words))
+}
+
+/// Returns whether `words` name the routine `command`. One about eviction needs its section.
+pub(super) fn names_routine(command: &[Vec<u8>], words: &str) -> bool {
+    words.split_whitespace().count() > usize::from(is_on_eviction(command))
 }
 
 /// What a connection has received since the last reply was passed on.
@@ -108,7 +117,7 @@ pub(super) struct Record {
 
 impl Record {
     pub(super) fn count(&self, words: &str) -> usize {
-        let routine = self.routine.iter().filter(|_| !words.is_empty());
+        let routine = self.routine.iter().filter(|it| names_routine(&it.words, words));
         self.commands.iter().chain(routine).filter(|command| command.is(words)).count()
     }
 }

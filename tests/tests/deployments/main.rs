@@ -14,6 +14,7 @@ mod degrading;
 mod distance;
 mod doctor;
 mod early_wait;
+mod eviction;
 mod failover;
 mod fixtures;
 mod health;

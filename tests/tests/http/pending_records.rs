@@ -109,3 +109,34 @@ async fn lease_of_an_unconfirmed_response_can_expire_in_a_test() {
     store.set_replicas(1);
     assert!(store.run(client.shutdown(LONG)).await);
 }
+
+#[tokio::test]
+async fn server_that_has_evicted_replays_requests_and_executes_no_new_one() {
+    let server = start_server();
+    server.evict_all("volatile-lru");
+    let requests = async |accepts| {
+        let builder = Client::builder().url(server.url()).accept_eviction(accepts);
+        let client = builder.connect_timeout(LONG).response_timeout(LONG).build().await;
+        Idempotency::new(client.expect("a client"))
+    };
+    let fingerprint = || Fingerprint::new("POST", "/", None, b"");
+    let accepting = requests(true).await;
+    let admitted = accepting.admit("old".into(), fingerprint()).await;
+    let Ok(Admission::Execute(mut execution)) = admitted else { panic!("a new request") };
+    execution.begin().await.expect("a record");
+    execution.complete(Completion::TooLarge).await.expect("a record");
+
+    let requests = requests(false).await.ttl(Duration::from_secs(2));
+    let repeated = requests.admit("old".into(), fingerprint()).await;
+    assert!(matches!(repeated, Err(Rejection::ResponseNotStored { .. })), "{repeated:?}");
+    // At first the lock is refused, and after its TTL the missing record.
+    loop {
+        let refusal = requests.admit_optimistically("new".into(), fingerprint()).await;
+        let refusal = refusal.expect_err("it may have been executed");
+        assert_eq!(Problem::from_rejection(&refusal).status, 503, "{refusal}");
+        if refusal.to_string().contains("without a record") {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}

@@ -1,11 +1,14 @@
-//! Tests of the warning about the parts of an address that have no effect.
+//! Tests of the warnings at the start: about an address, and about a server that can evict.
 
-use tairlock_tests::{driver::Driver, for_each_driver};
+use tairlock_tests::{Server, driver::Driver, for_each_driver};
 use tracing::Level;
 
-use crate::{client_at, name, recorder, server};
+use crate::{client_at, name, options, recorder, server, take};
 
-for_each_driver!(ignored_option_is_named_once_without_its_value);
+for_each_driver!(
+    ignored_option_is_named_once_without_its_value,
+    server_that_can_evict_is_announced_once
+);
 
 fn ignored_option_is_named_once_without_its_value(driver: &dyn Driver) {
     let (server, option) = (server(), name(driver, "option"));
@@ -14,4 +17,24 @@ fn ignored_option_is_named_once_without_its_value(driver: &dyn Driver) {
     let store = recorder::store();
     let named = store.events.iter().filter(|event| event.fields.get("ignored") == Some(&ignored));
     assert_eq!(named.map(|event| event.level).collect::<Vec<_>>(), [Level::WARN]);
+}
+
+fn server_that_can_evict_is_announced_once(driver: &dyn Driver) {
+    let settings = [("1gb", "volatile-lru", 1), ("0", "allkeys-lru", 0), ("1gb", "noeviction", 0)];
+    let servers = settings.map(|(limit, policy, count)| {
+        let server = Server::redis7().maxmemory(limit).config(["maxmemory-policy", policy]);
+        (server.start().expect("a server"), count)
+    });
+    for (server, count) in &servers {
+        let warnings = || {
+            let store = recorder::store();
+            let events = store.events.iter().filter(|it| it.fields.contains_key("evicts"));
+            let events = events.filter(|it| it.fields["server"] == server.addr().to_string());
+            events.filter(|it| it.level == Level::WARN).count()
+        };
+        let client = client_at(driver, server.url());
+        assert_eq!(warnings(), *count);
+        take(&*client, &options(name(driver, "evicts")));
+        assert_eq!(warnings(), *count);
+    }
 }

@@ -15,6 +15,7 @@ mod disruption;
 #[cfg(feature = "tokio")]
 mod elections;
 mod errors;
+mod eviction;
 mod executor;
 #[cfg(feature = "tokio")]
 mod exits;

@@ -13,7 +13,7 @@ mod url;
 
 pub use doubts::{doubt_warnings, timeout_doubt};
 pub use environment::{
-    Environment, is_on, parse_confirm, read_command_set, read_confirm, read_ttl,
+    Environment, is_on, parse_confirm, read_command_set, read_confirm, read_switch, read_ttl,
     warn_of_ignored_variables,
 };
 pub use padding::{padding_warnings, prefix_flag_warning};

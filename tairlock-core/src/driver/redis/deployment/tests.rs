@@ -227,8 +227,12 @@ fn variable_sets_either_form_of_confirmation() {
 }
 
 #[test]
-fn empty_switch_of_writes_is_no_choice() {
-    let switch = |value| environment(&[("CONFIRM_WRITES", value)]).unwrap().confirm_writes;
+fn empty_switch_is_no_choice() {
+    let switch = |value| {
+        let read = environment(&[("CONFIRM_WRITES", value), ("ACCEPT_EVICTION", value)]).unwrap();
+        assert_eq!(read.accept_eviction, read.confirm_writes, "{value}");
+        read.confirm_writes
+    };
     assert_eq!(["", "''"].map(switch), [None; 2]);
     assert_eq!(["1", "True", "\"yes\"\r"].map(switch), [Some(true); 3]);
     assert_eq!(["0", "false", "'OFF'"].map(switch), [Some(false); 3]);

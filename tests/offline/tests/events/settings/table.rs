@@ -43,7 +43,8 @@ pub(super) const SETTINGS: [(Setting, &str); 9] = [
 
 /// The methods of the builder that choose, open or use connections. All features share those, so
 /// none can miss such a setting.
-pub(super) const OF_CONNECTIONS: &str = "address_map build build_lazy certificates cluster \
+pub(super) const OF_CONNECTIONS: &str = "accept_eviction address_map \
+    build build_lazy certificates cluster \
     cluster_clients command_set connect_timeout connection connection_manager credentials env \
     in_memory in_memory_with pool pool_size quorum quorum_clients quorum_size redis_client \
     sentinel sentinel_clients sentinel_credentials tls_name url wait_mode";
