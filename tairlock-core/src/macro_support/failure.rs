@@ -7,7 +7,6 @@ use crate::{
     lease::effects::Phase,
     macro_support::output::{FromLockError, SkipOrError, SkipValue},
     scope::{
-        cancellation::CancelWarning,
         effects::{advance, report_fallback, with_unknown_outcome},
         reentrancy::HeldScope,
     },
@@ -21,7 +20,7 @@ pub struct FailurePolicy<T, O> {
     skipped: Option<fn() -> T>,
     on_lease_lost: Option<fn(T, Error) -> T>,
     cancels_body: bool,
-    cancel_warning: Option<CancelWarning>,
+    lingers: bool,
     is_under_once: bool,
     /// Whether only releases follow the body, before `#[run_once]` gets the result.
     ends_run: bool,
@@ -37,7 +36,7 @@ pub fn outcome<T: FromLockError>() -> FailurePolicy<T, fn(Error) -> T> {
         skipped: None,
         on_lease_lost: Some(T::with_lease_lost),
         cancels_body: true,
-        cancel_warning: None,
+        lingers: false,
         is_under_once: false,
         ends_run: false,
     }
@@ -50,7 +49,7 @@ pub const fn or_else<T, O: FnOnce(Error) -> T>(on_error: O) -> FailurePolicy<T, 
         skipped: None,
         on_lease_lost: None,
         cancels_body: true,
-        cancel_warning: None,
+        lingers: false,
         is_under_once: false,
         ends_run: false,
     }
@@ -69,7 +68,7 @@ pub fn skip_or_else<T: SkipValue, O: FnOnce(Error) -> T>(on_error: O) -> Failure
         skipped: Some(T::skipped),
         on_lease_lost: None,
         cancels_body: true,
-        cancel_warning: None,
+        lingers: false,
         is_under_once: false,
         ends_run: false,
     }
@@ -83,16 +82,15 @@ impl<T, O: FnOnce(Error) -> T> FailurePolicy<T, O> {
         self
     }
 
-    /// Warns once if a caller drops the body of the function `name`.
+    /// Leaves an exclusive lock busy for a moment if the body is dropped at an await.
     #[must_use]
-    #[track_caller]
-    pub fn warn_on_cancel(self, name: &'static str) -> Self {
-        Self { cancel_warning: Some(CancelWarning::new(name)), ..self }
+    pub fn linger(self) -> Self {
+        Self { lingers: true, ..self }
     }
 
-    /// Returns the warning for a body that its caller drops; `None` if `on_cancel` was written.
-    pub const fn cancel_warning(&self) -> Option<CancelWarning> {
-        self.cancel_warning
+    /// Returns whether [`linger`](Self::linger) was called.
+    pub const fn lingers(&self) -> bool {
+        self.lingers
     }
 
     /// Declares that `#[run_once]` is above this attribute, and must store no result that the body has not returned.

@@ -70,6 +70,8 @@ pub(crate) struct AttributeGroup {
     pub(crate) finishes_by_default: bool,
     /// Whether `#[run_once]` is around the group, and stores its result.
     pub(crate) is_under_once: bool,
+    /// Whether an attribute around the group has `on_cancel`.
+    pub(crate) is_under_on_cancel: bool,
     /// Whether the group is under `#[run_once]` and directly around the program's body, whose start it must report.
     pub(crate) begins_work: bool,
     /// Whether the function's attributes allow a blocking function of any return type. All others
@@ -91,6 +93,7 @@ impl AttributeGroup {
             is_outermost: outer.is_empty(),
             is_under_once: is_under(RUN_ONCE),
             finishes_by_default: false,
+            is_under_on_cancel: attributes.clone().any(|it| it.has_option("on_cancel")),
             begins_work: false,
             accepts_any_result: false,
             outer_options: attributes.map(|attribute| attribute.args.clone()).collect(),

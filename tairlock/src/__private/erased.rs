@@ -28,6 +28,9 @@ pub(super) trait ErasedLocks<V>: Send {
     /// Marks that the body is polled under these locks until the scope is dropped.
     fn enter(&self) -> HeldScope;
 
+    /// Sets whether a drop leaves the exclusive locks busy for a moment.
+    fn linger_on_drop(&self, lingers: bool);
+
     /// Releases the locks. Is ready with the error of a loss, if a lock was lost before.
     fn poll_release(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Error>>;
 }
@@ -93,6 +96,13 @@ where
     fn enter(&self) -> HeldScope {
         match &self.phase {
             Phase::Held { held, .. } => held.enter(),
+            _ => unreachable!("{OUT_OF_ORDER}"),
+        }
+    }
+
+    fn linger_on_drop(&self, lingers: bool) {
+        match &self.phase {
+            Phase::Held { held, .. } => held.linger_on_drop(lingers),
             _ => unreachable!("{OUT_OF_ORDER}"),
         }
     }

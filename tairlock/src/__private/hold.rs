@@ -10,10 +10,7 @@ use std::{
 use pin_project_lite::pin_project;
 use tairlock_core::{
     macro_support::failure::FailurePolicy,
-    scope::{
-        cancellation::{CancelWatch, DropCause},
-        effects::WithheldResult,
-    },
+    scope::{cancellation::DropCause, effects::WithheldResult},
 };
 
 use super::{
@@ -84,7 +81,7 @@ pin_project! {
         Deferred { begin: S },
         // In this order: the body is dropped before the locks.
         Acquiring { body: F, locks: BoxedLocks<V>, policy: FailurePolicy<T, O> },
-        Running { #[pin] body: Fut, locks: BoxedLocks<V>, policy: FailurePolicy<T, O>, watch: CancelWatch },
+        Running { #[pin] body: Fut, locks: BoxedLocks<V>, policy: FailurePolicy<T, O> },
         Releasing { output: T, locks: BoxedLocks<V>, policy: FailurePolicy<T, O>, is_final: bool, withheld: WithheldResult },
         Finished,
     }
@@ -135,13 +132,7 @@ where
                     });
                     match acquired {
                         Ok(view) => {
-                            let watch = CancelWatch::default();
-                            self.as_mut().put(|| Self::Running {
-                                body: body(view),
-                                locks,
-                                policy,
-                                watch,
-                            });
+                            self.as_mut().put(|| Self::Running { body: body(view), locks, policy });
                         }
                         Err(error) => {
                             drop(body);
@@ -149,8 +140,7 @@ where
                         }
                     }
                 }
-                HoldView::Running { body, locks, policy, watch } => {
-                    watch.disarm();
+                HoldView::Running { body, locks, policy } => {
                     // The scope comes before the check, or `close` could release the key between the check and the poll.
                     let scope = locks.enter();
                     policy.on_enter(&scope);
@@ -167,8 +157,10 @@ where
                         drop(locks);
                         return Poll::Ready(policy.not_acquired(error));
                     }
+                    // A body that ends or panics in this poll is not cancelled.
+                    locks.linger_on_drop(false);
                     let Poll::Ready(output) = body.poll(cx) else {
-                        watch.arm(policy.cancel_warning());
+                        locks.linger_on_drop(policy.lingers());
                         return Poll::Pending;
                     };
                     drop(scope);

@@ -13,7 +13,7 @@ use axum::{
     middleware::{Next, from_fn},
     routing,
 };
-use tairlock::{Client, Error, distributed_lock};
+use tairlock::{Client, Error, distributed_lock, testing::TestStore};
 use tairlock_axum::{LockLayer, LockRejection, Locked, OnCancel, RequestLock};
 use tairlock_tests::HANG_TIMEOUT;
 use tokio::sync::{Notify, oneshot};
@@ -62,6 +62,8 @@ impl Table {
 
 #[derive(Clone)]
 struct Shop {
+    /// Its clock stands still during a write, however busy the machine is.
+    store: TestStore,
     locks: Client,
     table: Arc<Table>,
     has_dropped_request: Arc<Notify>,
@@ -69,14 +71,21 @@ struct Shop {
 
 impl Shop {
     fn new() -> Self {
+        let store = TestStore::new();
         Self {
-            locks: Client::in_memory(),
+            locks: store.client(),
+            store,
             table: Arc::default(),
             has_dropped_request: Arc::default(),
         }
     }
 
     #[distributed_lock(key = "item:{id}", using = self.locks, wait = 0)]
+    async fn by_default(self, id: u64) -> Result<(), Error> {
+        self.table.redeem(id).await
+    }
+
+    #[distributed_lock(key = "item:{id}", using = self.locks, wait = 0, on_cancel = drop)]
     async fn dropping(self, id: u64) -> Result<(), Error> {
         self.table.redeem(id).await
     }
@@ -87,7 +96,11 @@ impl Shop {
     }
 
     async fn by_attribute(self, (form, id): (String, u64)) -> Result<(), Error> {
-        if form == "finish" { self.finishing(id).await } else { self.dropping(id).await }
+        match &*form {
+            "finish" => self.finishing(id).await,
+            "drop" => self.dropping(id).await,
+            _ => self.by_default(id).await,
+        }
     }
 
     async fn by_extractor(
@@ -128,7 +141,8 @@ impl Shop {
             tokio::join!(first, with_timeout(hang_up)).0.expect_err("no response");
             assert!(matches!(post(addr, &path, &[], "").await.status, 200 | 423));
             self.table.commit();
-            let free = self.locks.lock(format!("item:{id}")).wait(HANG_TIMEOUT).acquire().await;
+            let free = self.locks.lock(format!("item:{id}")).wait(HANG_TIMEOUT);
+            let free = self.store.run(free.acquire()).await;
             assert!(free.expect("a release").release().await.expect("in memory").was_held());
             assert_eq!(post(addr, &path, &[], "").await.status, 200);
         }
@@ -136,6 +150,7 @@ impl Shop {
     }
 
     async fn assert_only_finish_is_safe(&self, addr: SocketAddr, ways: &[&str]) {
+        assert_eq!(self.rows(addr, "attribute/default").await, 20);
         for way in ways {
             assert_eq!(self.rows(addr, &format!("{way}/finish")).await, 20, "{way}");
             assert_eq!(self.rows(addr, &format!("{way}/drop")).await, 40, "{way}");

@@ -91,7 +91,7 @@ async fn under_lock(end: End) -> String {
     let first =
         play(&probe, &service, end, path, "", || store.lose("item:1", LossReason::Expired)).await;
     let is_free = probe.is_unlocked("item:1").await;
-    probe.wait_unlocked("item:1").await;
+    store.run(probe.wait_unlocked("item:1")).await;
     let work =
         if end != End::Panics && probe.completed() == 0 { "the work is dropped; " } else { "" };
     match first.as_ref().map(kind) {

@@ -186,7 +186,7 @@ async fn dropped_body_ends_its_hold() {
         () = async { while count("tairlock_held", "dropped_body", &[]) == 0.0 { tokio::task::yield_now().await } } => {}
     }
     wait_until("it is released", || {
-        recorder::outcomes("tairlock.hold", "dropped_body") == ["released"]
+        recorder::outcomes("tairlock.hold", "dropped_body") == ["retained"]
     });
     assert_eq!(count("tairlock_held", "dropped_body", &[]), 0.0);
 }

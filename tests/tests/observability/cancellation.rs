@@ -1,10 +1,10 @@
 //! What is logged and counted when a caller is dropped.
 
-use std::{future::pending, panic::AssertUnwindSafe};
+use std::future::pending;
 
-use futures_util::{FutureExt as _, future::poll_immediate};
+use futures_util::future::poll_immediate;
 use redis::Commands as _;
-use tairlock::{Client, Error, LossReason, distributed_lock, testing::TestStore};
+use tairlock::{Client, Error, distributed_lock, testing::TestStore};
 use tairlock_tests::{HANG_TIMEOUT, Proxy, real_time::wait_until};
 use tokio::task::yield_now;
 
@@ -32,50 +32,6 @@ async fn cancel(call: impl Future) {
         assert!(poll_immediate(&mut call).await.is_none());
         yield_now().await;
     }
-}
-
-#[tokio::test]
-async fn dropped_body_gets_one_warning_unless_on_cancel_is_written() {
-    #[distributed_lock(key = "a:{id}", using = client)]
-    async fn undecided(client: Client, id: u32) -> Result<(), Error> {
-        pending().await
-    }
-    #[distributed_lock(key = "b:{id}", using = client, on_cancel = drop)]
-    #[distributed_lock(key = "c:{id}", using = client)]
-    async fn decided(client: Client, id: u32) -> Result<(), Error> {
-        pending().await
-    }
-    let store = store();
-    for id in 1..=3 {
-        cancel(undecided(store.client(), id)).await;
-        cancel(decided(store.client(), id)).await;
-    }
-    assert_eq!(["undecided", "decided"].map(warnings), [1, 0]);
-}
-
-#[tokio::test]
-async fn body_that_waits_returns_panics_or_loses_its_lock_gets_no_warning() {
-    #[distributed_lock(key = "outer:{end}", using = client)]
-    #[distributed_lock(key = "inner:{end}", using = client)]
-    async fn innocent(client: Client, end: &str) -> Result<(), Error> {
-        yield_now().await;
-        assert_ne!(end, "panics");
-        if end == "returns" { Ok(()) } else { pending().await }
-    }
-    let store = store();
-    let _elsewhere = store.hold("inner:waits");
-    cancel(innocent(store.client(), "waits")).await;
-    innocent(store.client(), "returns").await.expect("free locks");
-    AssertUnwindSafe(innocent(store.client(), "panics")).catch_unwind().await.expect_err("a panic");
-    for lost in ["outer", "inner"] {
-        let mut call = Box::pin(innocent(store.client(), lost));
-        cancel(&mut call).await;
-        store.lose(format!("{lost}:{lost}"), LossReason::KeyMissing);
-        assert!(call.await.expect_err("a loss").is_lost());
-    }
-    assert_eq!(warnings("innocent"), 0);
-    cancel(innocent(store.client(), "control")).await;
-    assert_eq!(warnings("innocent"), 1);
 }
 
 /// With tairlock's own spans filtered out, the rest of the body was logged outside of its request.

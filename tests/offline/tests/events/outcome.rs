@@ -35,6 +35,8 @@ pub(crate) struct Runs {
 pub(crate) enum Next {
     /// Its body runs alone, without a wait for a TTL.
     RunsAlone,
+    /// Its body runs alone, 2 s after the first one was cancelled.
+    RunsAfterPause,
     /// Its body runs alone, when a key that nobody holds has expired.
     RunsAfterTtl,
     /// Its `wait` ends before a key that nobody holds, because the TTL had grown.

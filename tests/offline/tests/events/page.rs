@@ -135,6 +135,7 @@ fn of_runs(runs: Runs) -> &'static str {
 fn of_next(next: &Next) -> &'static str {
     match next {
         Next::RunsAlone => "runs the body",
+        Next::RunsAfterPause => "runs the body after 2 s",
         Next::RunsAfterTtl => "waits for up to one TTL, unless the release is repeated",
         Next::FindsItBusy => {
             "finds the lock busy for up to 130 s after a renewal, unless the release is repeated"

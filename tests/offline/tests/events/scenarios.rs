@@ -199,6 +199,11 @@ impl Scene {
                 Next::Overlaps
             }
             (Caller::Success, [run]) if run.began < free + SECOND => Next::RunsAlone,
+            (Caller::Success, [run])
+                if first == Caller::Nothing && run.began < free + 3 * SECOND =>
+            {
+                Next::RunsAfterPause
+            }
             (Caller::Success, [_]) => Next::RunsAfterTtl,
             (other, runs) => Next::Other(format!("{other:?} after {} runs", runs.len())),
         };

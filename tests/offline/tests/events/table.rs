@@ -4,7 +4,9 @@ use crate::{
     features::Feature,
     outcome::{
         Caller::{Closed, Lost, LostByClose, Nothing, Panic, Success, Unreachable},
-        Next::{FindsItBusy, Overlaps, Reads, Replays, RunsAfterTtl, RunsAlone, Unknown},
+        Next::{
+            FindsItBusy, Overlaps, Reads, Replays, RunsAfterPause, RunsAfterTtl, RunsAlone, Unknown,
+        },
         Outcome, Runs,
     },
     scenarios::{CROWD, Event},
@@ -56,7 +58,7 @@ pub(crate) fn row(feature: Feature) -> Row {
         Feature::LockedBody => Row {
             cancellation: vec![
                 Outcome(Nothing, NEVER, RunsAlone),
-                Outcome(Nothing, INTERRUPTED, RunsAlone),
+                Outcome(Nothing, INTERRUPTED, RunsAfterPause),
                 Outcome(Nothing, ONCE, RunsAlone),
             ],
             panic: vec![Outcome(Panic, INTERRUPTED, RunsAlone)],

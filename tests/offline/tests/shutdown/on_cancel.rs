@@ -1,8 +1,11 @@
-//! `on_cancel = finish`, which is the default of `#[run_once]`.
+//! Annotated functions whose caller is dropped, by default and with `on_cancel`.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU32, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 use futures_util::future::{BoxFuture, poll_immediate};
@@ -74,6 +77,60 @@ async fn panic_reaches_the_caller_and_frees_the_locks() {
     let call = tokio::spawn(with_default(store.client(), jobs.run("panics")));
     assert!(call.await.unwrap_err().is_panic());
     store.assert_all_released();
+}
+
+/// The next holder used to read before the write of a cancelled body had landed.
+#[tokio::test(start_paused = true)]
+async fn cancelled_body_leaves_only_an_exclusive_lock_busy() {
+    macro_rules! assert_busy_for {
+        ($millis:expr, $(#[$attribute:meta])*) => {{
+            $(#[$attribute])*
+            async fn write() -> Result<(), Error> {
+                std::future::pending().await
+            }
+            let store = TestStore::with_tokio_time();
+            let _default = set_default(store.client());
+            assert!(timeout(secs(1), write()).await.is_err());
+            let is_busy = async || store.client().inspect("a").await.unwrap().is_some();
+            let millis: u64 = $millis;
+            if let Some(almost) = millis.checked_sub(10) {
+                sleep(Duration::from_millis(almost)).await;
+                assert!(is_busy().await, stringify!($($attribute)*));
+            }
+            sleep(Duration::from_millis(40)).await;
+            assert!(!is_busy().await, stringify!($($attribute)*));
+        }};
+    }
+    assert_busy_for!(2000, #[distributed_lock(key = "a")]);
+    assert_busy_for!(2000, #[distributed_lock(keys = ["a", "b"])]);
+    assert_busy_for!(2000, #[distributed_lock(key = "a")] #[distributed_lock(key = "b")]);
+    assert_busy_for!(2000, #[distributed_lock(key = "a", when = true)]);
+    assert_busy_for!(2000, #[distributed_lock(key = "a", mode = write)]);
+    assert_busy_for!(2000, #[distributed_lock(key = "a", permits = 1)]);
+    assert_busy_for!(500, #[distributed_lock(key = "a", ttl = "500ms")]);
+    assert_busy_for!(1000, #[distributed_lock(key = "a", ttl = 2, max_hold = 2)]);
+    assert_busy_for!(4000, #[distributed_lock(key = "a", min_hold = 5)]);
+    assert_busy_for!(0, #[distributed_lock(key = "a", mode = read)]);
+    assert_busy_for!(0, #[distributed_lock(key = "a", permits = 2)]);
+    assert_busy_for!(0, #[distributed_lock(key = "a", on_cancel = drop)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn next_caller_outwaits_a_cancelled_body_and_no_other() {
+    #[distributed_lock(key = "a")]
+    async fn write(seconds: u64) -> Result<(), Error> {
+        sleep(secs(seconds)).await;
+        assert_ne!(seconds, 3, "on purpose");
+        Ok(())
+    }
+    let store = TestStore::with_tokio_time();
+    let _default = set_default(store.client());
+    let (first, second) = tokio::join!(biased; timeout(secs(1), write(9)), write(1));
+    assert!(first.is_err() && second.is_ok());
+    assert_eq!(store.elapsed().as_secs(), 4);
+    store.assert_released("a");
+    assert!(tokio::spawn(with_default(store.client(), write(3))).await.unwrap_err().is_panic());
+    store.assert_released("a");
 }
 
 const TTL_SECONDS: u32 = 20;
