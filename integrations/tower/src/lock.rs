@@ -1,10 +1,8 @@
 //! [`LockLayer`]: a tower layer that handles one request per key at a time.
 
 use std::{
-    fmt,
-    future::poll_fn,
-    mem,
-    pin::{Pin, pin},
+    fmt, mem,
+    pin::Pin,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -13,11 +11,8 @@ use bytes::Bytes;
 use http::{Request, Response, request::Parts};
 use http_body::Body;
 use tairlock::{
-    __private::{
-        Begun, CancelWarning, CancelWatch, Permits, finish_on_cancel, name_of, release_checked,
-        run_held,
-    },
-    Client, Lock, LockGuard,
+    __private::{Begun, Permits, finish_on_cancel, name_of, release_checked, run_held},
+    Client, Lock,
 };
 use tower_layer::Layer;
 use tower_service::Service;
@@ -70,21 +65,19 @@ pub enum OnLost {
 pub enum OnCancel {
     /// The work is dropped, and the lock is released. A write that the work has sent to a database or
     /// another service may still take effect, while the next request holds the lock.
-    #[default]
     Drop,
     /// Work that has begun moves to a new task, and keeps the lock until it has responded.
     ///
-    /// The task has no task-local values, and not the locks of outer layers, so set this on the outermost
-    /// [`LockLayer`]. [`Client::shutdown`] waits for it, and [`OnLost`] still applies. If the runtime
-    /// ends first, the key stays until its TTL is over.
+    /// The task has no task-local values. [`Client::shutdown`] waits for it, and [`OnLost`] still
+    /// applies. If the runtime ends first, the key stays until its TTL is over.
+    #[default]
     Finish,
 }
 
 /// Acquires a lock for every request before the request is passed on.
 ///
-/// The wait for the lock and the service's own work are part of the response's future. A timeout or a
-/// client that disconnects drops that future, which by default releases the lock in the middle of
-/// the work. **If the service writes, set [`on_cancel`](Self::on_cancel) to [`OnCancel::Finish`].**
+/// A timeout or a client that disconnects cancels a request that waits for its lock. Work that has
+/// begun finishes under its lock, unless you set [`on_cancel`](Self::on_cancel).
 ///
 /// The service is called with the readiness that it reported: what it reserved for the request stays
 /// reserved during the wait.
@@ -113,8 +106,6 @@ struct LockConfig {
     release_on: ReleaseOn,
     on_lost: OnLost,
     on_cancel: OnCancel,
-    /// `None` once the program has chosen an `on_cancel`.
-    cancel_warning: Option<CancelWarning>,
 }
 
 type LockFn = dyn Fn(&Parts, Option<Permits>) -> Result<Option<Lock>, Rejection> + Send + Sync;
@@ -127,7 +118,6 @@ impl LockLayer {
     ///
     /// Build the key with a [`KeyBuilder`](tairlock::KeyBuilder), as the attributes do. A request's path is
     /// percent-encoded, and the route parameters of axum and actix are not.
-    #[track_caller]
     pub fn new<K: AsRef<[u8]>>(
         client: Client,
         key: impl Fn(&Parts) -> Option<K> + Send + Sync + 'static,
@@ -140,7 +130,6 @@ impl LockLayer {
     /// Locks the [`LockKey`] of a request.
     ///
     /// Route parameters are not available here: use the extractors of axum and actix for those.
-    #[track_caller]
     pub fn for_key<K: LockKey>(client: Client) -> Self {
         Self::with_lock_fn(default_name::<K>(), move |parts, permits| {
             Ok(Some(lock_for(&client, &K::from_request(parts)?, permits)))
@@ -197,15 +186,12 @@ impl LockLayer {
         self
     }
 
-    /// Sets what happens to the work of a request that is cancelled. Defaults to [`OnCancel::Drop`].
-    ///
-    /// Without this call, the layer logs one warning when it first drops work that has begun.
+    /// Sets what happens to the work of a request that is cancelled. Defaults to [`OnCancel::Finish`].
     pub const fn on_cancel(mut self, on_cancel: OnCancel) -> Self {
-        (self.0.on_cancel, self.0.cancel_warning) = (on_cancel, None);
+        self.0.on_cancel = on_cancel;
         self
     }
 
-    #[track_caller]
     fn with_lock_fn(
         name: &'static str,
         lock: impl Fn(&Parts, Option<Permits>) -> Result<Option<Lock>, Rejection>
@@ -222,7 +208,6 @@ impl LockLayer {
             release_on: ReleaseOn::default(),
             on_lost: OnLost::default(),
             on_cancel: OnCancel::default(),
-            cancel_warning: Some(CancelWarning::new("LockLayer")),
         })
     }
 }
@@ -269,7 +254,9 @@ where
             let served = match config.on_cancel {
                 OnCancel::Drop => config.serve(ready, request, None).await,
                 OnCancel::Finish => {
-                    finish_on_cancel(|begun| config.serve(ready, request, Some(begun))).await
+                    finish_on_cancel(|begun| config.serve(ready, request, Some(begun)))
+                        .unless_lost()
+                        .await
                 }
             };
             served.or_else(|error| error.into_response(handler, name))
@@ -304,7 +291,7 @@ impl LockConfig {
         }
         // The call itself is in the lock's scope too.
         let work = async move { ready.call(request).await };
-        let response = self.run(&guard, work).await?;
+        let response = run_held(&guard, self.on_lost == OnLost::Cancel, work).await?;
         let response = response.map_err(LayerError::Inner)?.map(LockBody::passthrough);
         // An idempotent request that goes on behind a timeout releases the lock at its end.
         let Some(guard) = Arc::into_inner(guard) else { return Ok(response) };
@@ -317,26 +304,6 @@ impl LockConfig {
                 Ok(response)
             }
         }
-    }
-
-    /// Runs `work` under the lock, and warns if the caller drops it.
-    async fn run<F: Future>(
-        &self,
-        guard: &Arc<LockGuard>,
-        work: F,
-    ) -> Result<F::Output, tairlock::Error> {
-        let mut work = pin!(run_held(guard, self.on_lost == OnLost::Cancel, work));
-        let mut watch = CancelWatch::default();
-        poll_fn(|cx| {
-            watch.disarm();
-            let polled = work.as_mut().poll(cx);
-            // An idempotent request shares the guard, and goes on under it.
-            if polled.is_pending() && Arc::strong_count(guard) == 1 {
-                watch.arm(self.cancel_warning);
-            }
-            polled
-        })
-        .await
     }
 }
 

@@ -20,7 +20,9 @@ pub enum DropCause {
 }
 
 impl DropCause {
-    pub(crate) fn current() -> Self {
+    /// Returns the cause of the drop that is under way on this thread.
+    #[must_use]
+    pub fn current() -> Self {
         CAUSE.get()
     }
 
@@ -37,7 +39,7 @@ impl DropCause {
     }
 }
 
-/// The one warning of a function or a layer whose author has not chosen an `on_cancel`.
+/// The one warning of a function whose author has not chosen an `on_cancel`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CancelWarning {
     name: &'static str,
@@ -45,7 +47,7 @@ pub struct CancelWarning {
 }
 
 impl CancelWarning {
-    /// Returns the warning of the function or the layer `name` at the caller's place in the source.
+    /// Returns the warning of the function `name` at the caller's place in the source.
     #[must_use]
     #[track_caller]
     pub const fn new(name: &'static str) -> Self {

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-pub use tairlock_core::telemetry::misuse::log_failed_request;
+pub use tairlock_core::{scope::cancellation::DropCause, telemetry::misuse::log_failed_request};
 
 use super::held::HeldLocks;
 use crate::{Error, Lock, LockGuard};
@@ -26,14 +26,15 @@ pub async fn run_held<F: Future>(
     if !cancels_work {
         guard.lease().keep_key()?;
     }
-    let (mut watch, mut work) = (None, pin!(work));
+    let (mut watch, mut work) = (None, pin!(Some(work)));
     poll_fn(|cx| {
         let _scope = HeldLocks::enter(guard);
         // The loss is polled first: no work goes on under a lock that another client may hold.
         if cancels_work && let Poll::Ready(error) = guard.poll_lost(&mut watch, cx) {
+            DropCause::LostLease.during(|| work.set(None));
             return Poll::Ready(Err(error));
         }
-        work.as_mut().poll(cx).map(Ok)
+        work.as_mut().as_pin_mut().map_or(Poll::Pending, |work| work.poll(cx).map(Ok))
     })
     .await
 }

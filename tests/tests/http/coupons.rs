@@ -184,8 +184,11 @@ async fn axum_handler_that_finishes_redeems_each_coupon_once() {
     let app = Router::new()
         .route("/attribute/{form}/{id}", routing::post(attribute))
         .route("/extractor/{form}/{id}", routing::post(extractor))
-        .route("/layer/drop/{id}", routing::post(plain).layer(layer.clone()))
-        .route("/layer/finish/{id}", routing::post(plain).layer(layer.on_cancel(OnCancel::Finish)))
+        .route(
+            "/layer/drop/{id}",
+            routing::post(plain).layer(layer.clone().on_cancel(OnCancel::Drop)),
+        )
+        .route("/layer/finish/{id}", routing::post(plain).layer(layer))
         .layer(from_fn(watch))
         .layer(Extension(shop.clone()))
         .with_state(shop.locks.clone());

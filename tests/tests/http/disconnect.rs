@@ -18,13 +18,8 @@ use crate::{
 };
 
 /// Paths, and whether the connection is reset rather than closed.
-const PATHS: [(&str, bool); 5] = [
-    ("/attribute/1", false),
-    ("/attribute/1", true),
-    ("/extractor/1", false),
-    ("/run/1", true),
-    ("/layered/1", false),
-];
+const PATHS: [(&str, bool); 4] =
+    [("/attribute/1", false), ("/attribute/1", true), ("/extractor/1", false), ("/run/1", true)];
 
 async fn open(addr: SocketAddr, resetting: bool) -> Connection {
     if resetting { Connection::open_resetting(addr).await } else { Connection::open(addr).await }

@@ -62,24 +62,6 @@ async fn body_that_finishes_after_a_hang_up_keeps_its_callers_span() {
     assert_eq!(span.metadata().map(tracing::Metadata::name), Some("request"));
 }
 
-#[cfg(feature = "http")]
-#[tokio::test]
-async fn layer_warns_once_unless_on_cancel_is_set() {
-    use axum::{Router, body::Body, extract::Request, routing::get};
-    use tairlock_tower::{LockLayer, OnCancel};
-    use tower::ServiceExt as _;
-
-    let store = store();
-    let layer = LockLayer::new(store.client(), |_| Some("layer"));
-    for (layer, expected) in [(layer.clone().on_cancel(OnCancel::Drop), 0), (layer, 1)] {
-        let app = Router::new().route("/", get(pending::<()>)).layer(layer);
-        for _ in 0..3 {
-            cancel(app.clone().oneshot(Request::new(Body::empty()))).await;
-        }
-        assert_eq!(warnings("LockLayer"), expected);
-    }
-}
-
 /// The second release found the key gone, or taken, and raised the alert for work without its lock.
 #[tokio::test(flavor = "multi_thread")]
 async fn release_that_was_sent_and_dropped_is_no_loss() {

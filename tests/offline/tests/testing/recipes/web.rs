@@ -16,7 +16,7 @@ use axum::{
 use tairlock::{Client, KeyBuilder, Lock, distributed_lock, run_once, testing::with_default};
 use tairlock_axum::{
     Idempotency, IdempotencyLayer, InvalidLockKey, LockKey, LockLayer, LockRejection, Locked,
-    OnCancel, RequestHead, RequestOutcome, idempotency::ExecutionMark,
+    RequestHead, RequestOutcome, idempotency::ExecutionMark,
 };
 use tower::ServiceExt as _;
 
@@ -111,7 +111,7 @@ fn layer_with_permits_meets_the_ordinary_events() {
     meet_events_with_holders(3, |client| {
         let routes = route(&client, post(write));
         let limit = LockLayer::new(client, |_request| Some("lock:reports")).permits(3);
-        routes.layer(limit.on_cancel(OnCancel::Finish))
+        routes.layer(limit)
     });
 }
 
