@@ -11,17 +11,19 @@ use bytes::Bytes;
 use http::{Request, Response, request::Parts};
 use http_body::Body;
 use tairlock::{
-    __private::{Begun, Permits, finish_on_cancel, name_of, release_checked, run_held},
+    __private::{Begun, Permits, finish_on_cancel, name_of},
     Client, Lock,
 };
 use tower_layer::Layer;
 use tower_service::Service;
 
 use crate::{
-    body::LockBody,
-    key::{LockKey, default_name, limit_hold, lock_for, lock_in_mode, one_of},
+    body::{BoxError, LockBody},
+    held_locks::SharedGuard,
+    key::{LockKey, default_name, lock_for, lock_in_mode, one_of},
     layer_error::LayerError,
     lock_mode::LockMode,
+    lock_owner::LockOwner,
     outer_locks::OuterLocks,
     rejection::Rejection,
     rejection_handler::RejectionHandler,
@@ -31,18 +33,12 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReleaseOn {
-    /// When the service has responded: the lock is free before the response's head is passed on.
-    ///
-    /// A lease that was lost in the meantime turns the response into a rejection.
-    #[default]
+    /// When the service has responded, so a streamed body is produced without the lock.
     ResponseHead,
-    /// When the response's body has ended or is dropped.
-    ///
-    /// A loss after the response's head does not end the body: the rest is produced without the lock.
-    /// By default, the lease ends after 5 min, so raise [`max_hold`](Lock::max_hold) in the options
-    /// if a body can last longer.
+    /// When the response's body is complete: before it is sent, or at the end of a stream.
     ///
     /// The lock does not cover an upgraded connection, such as a WebSocket.
+    #[default]
     ResponseBody,
 }
 
@@ -54,6 +50,8 @@ pub enum OnLost {
     #[default]
     Cancel,
     /// The work runs to its end, for work that is worse when half done than when done beside another.
+    ///
+    /// A handler that stalls is not ended either, and keeps its lock.
     Finish,
 }
 
@@ -82,9 +80,10 @@ pub enum OnCancel {
 /// The service is called with the readiness that it reported: what it reserved for the request stays
 /// reserved during the wait.
 ///
-/// The service reads the request's body while it holds the lock. So that a client that stops sending does not
-/// hold the lock without end, the lock's [`max_hold`](Lock::max_hold) is 5 min unless the options set another.
-/// The lease is then lost, and the work is dropped.
+/// A streamed body keeps the lock until it has ended. So that a client that stops sending or reading
+/// does not hold the lock without end, work that has stalled is dropped together with its lock: a
+/// handler that has not responded within 5 min, or a stream that has sent nothing for that long. A
+/// [`max_hold`](Lock::max_hold) in the options replaces this limit by one for the whole request.
 ///
 /// The layer sees no route parameters, and inside a nested router of axum it sees the path without
 /// that router's prefix. To lock by a route parameter, use the extractor `Locked` of
@@ -172,7 +171,7 @@ impl LockLayer {
         self
     }
 
-    /// Sets when the lock is released. Defaults to [`ReleaseOn::ResponseHead`].
+    /// Sets when the lock is released. Defaults to [`ReleaseOn::ResponseBody`].
     pub const fn release_on(mut self, release_on: ReleaseOn) -> Self {
         self.0.release_on = release_on;
         self
@@ -233,7 +232,7 @@ where
     S::Future: Send,
     S::Error: Send,
     A: Send + 'static,
-    B: Body<Data = Bytes> + Send + 'static,
+    B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
 {
     type Response = Response<LockBody<B>>;
     type Error = S::Error;
@@ -273,35 +272,34 @@ impl LockConfig {
     ) -> Result<Response<LockBody<B>>, LayerError<S::Error>>
     where
         S: Service<Request<A>, Response = Response<B>>,
+        B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
     {
         let (parts, body) = request.into_parts();
         let lock = (self.lock)(&parts, self.permits).map_err(LayerError::NotExecuted)?;
-        let lock = lock.map(|lock| limit_hold((self.options)(lock)));
+        let lock = lock.map(|lock| (self.options)(lock));
         let mut request = Request::from_parts(parts, body);
         let Some(lock) = lock else {
             let response = ready.call(request).await.map_err(LayerError::Inner)?;
             return Ok(response.map(LockBody::passthrough));
         };
-        let acquired = Box::pin(lock.acquire()).await;
+        let acquired = SharedGuard::acquire(&lock).await;
         let name = name_of(&lock).unwrap_or(self.name);
-        let guard = Arc::new(acquired.map_err(|error| LayerError::NotAcquired(error, name))?);
-        OuterLocks::insert(request.extensions_mut(), &guard);
+        let lock = acquired.map_err(|error| LayerError::NotAcquired(error, name))?;
+        OuterLocks::insert(request.extensions_mut(), &lock.guard);
+        let ends_on_loss = self.on_lost == OnLost::Cancel;
+        let owner = LockOwner::of(lock, ends_on_loss)?;
         if let Some(begun) = begun {
             begun.mark();
         }
         // The call itself is in the lock's scope too.
         let work = async move { ready.call(request).await };
-        let response = run_held(&guard, self.on_lost == OnLost::Cancel, work).await?;
-        let response = response.map_err(LayerError::Inner)?.map(LockBody::passthrough);
-        // An idempotent request that goes on behind a timeout releases the lock at its end.
-        let Some(guard) = Arc::into_inner(guard) else { return Ok(response) };
+        let (response, locks) = owner.run(|| (), work).await?;
+        let response = response.map_err(LayerError::Inner)?;
         match self.release_on {
-            ReleaseOn::ResponseBody if guard.is_held() => {
-                Ok(response.map(|body| body.with_guard(guard)))
-            }
-            ReleaseOn::ResponseHead | ReleaseOn::ResponseBody => {
-                release_checked(guard).await?;
-                Ok(response)
+            ReleaseOn::ResponseBody => Ok(LockBody::hold(response, locks, ends_on_loss).await?),
+            ReleaseOn::ResponseHead => {
+                locks.release().await?;
+                Ok(response.map(LockBody::passthrough))
             }
         }
     }

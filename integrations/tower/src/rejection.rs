@@ -14,12 +14,12 @@ pub enum Rejection {
     /// The lock was not acquired, the lease was lost, or a value could not be changed.
     #[error(transparent)]
     Lock(#[from] Error),
-    /// The application has no client for the extractor `Locked`.
+    /// An extractor is used outside of the layer that owns the locks of a request.
     #[error(
-        "`Locked` has no client: pass `web::Data::new(client)` to `app_data`, or call \
-         `tairlock::set_default(client)` at start-up"
+        "`Locked` and `Permit` need a layer: add `.layer(TairlockLayer::new(client))` after the \
+         routes of axum, or `.wrap(TairlockMiddleware::new(client))` to the `App` of actix"
     )]
-    ClientMissing,
+    LayerMissing,
     /// The request names no lock.
     #[error(transparent)]
     Key(#[from] InvalidLockKey),

@@ -3,13 +3,15 @@
 use std::{fmt, ops::Deref};
 
 use tairlock::{
-    __private::{finish_on_cancel, gate, name_of, release_checked, report, run_held},
-    Client, Error, Lease, LockGuard, LossReason,
+    __private::{finish_on_cancel, gate, name_of, report},
+    Client, Error, Lease, LossReason,
 };
 
 use crate::{
-    key::{LockKey, default_name, limit_hold, lock_for},
+    held_locks::{HeldLocks, SharedGuard},
+    key::{LockKey, default_name, lock_for},
     lock_mode::{Exclusive, LockMode},
+    lock_owner::LockOwner,
     rejection::Rejection,
     rejection_handler::{LockRejection, RejectionHandler},
 };
@@ -21,7 +23,8 @@ use crate::{
 #[must_use = "the lock is released when this is dropped"]
 pub struct RequestLock<K> {
     key: K,
-    guard: LockGuard,
+    lease: Lease,
+    guard: SharedGuard,
 }
 
 impl<K: LockKey> RequestLock<K> {
@@ -53,16 +56,15 @@ impl<K: LockKey> RequestLock<K> {
     }
 
     /// As [`acquire_in`](Self::acquire_in), for the extractors. The rejection has the lock's name.
-    #[doc(hidden)]
-    pub async fn extract(
+    pub(crate) async fn extract(
         client: &Client,
         key: K,
         mode: impl LockMode<K>,
         handler: RejectionHandler,
     ) -> Result<Self, LockRejection> {
-        let lock = limit_hold(lock_for(client, &key, mode.permits(&key)));
-        match lock.acquire().await {
-            Ok(guard) => Ok(Self { key, guard }),
+        let lock = lock_for(client, &key, mode.permits(&key));
+        match SharedGuard::acquire(&lock).await {
+            Ok(guard) => Ok(Self { key, lease: guard.guard.lease().clone(), guard }),
             Err(error) => {
                 let name = name_of(&lock).unwrap_or_else(default_name::<K>);
                 Err(LockRejection::new(error.into(), handler).named(name).not_executed())
@@ -75,13 +77,11 @@ impl<K> RequestLock<K> {
     /// A view of the lease, which can be cloned and moved elsewhere.
     #[must_use]
     pub const fn lease(&self) -> &Lease {
-        self.guard.lease()
+        &self.lease
     }
 
-    /// Returns the guard without the key.
-    #[doc(hidden)]
-    pub fn into_guard(self) -> LockGuard {
-        self.guard
+    pub(crate) const fn shared(&self) -> &SharedGuard {
+        &self.guard
     }
 
     /// Resolves when the lease is lost, with the reason.
@@ -89,17 +89,18 @@ impl<K> RequestLock<K> {
     /// # Cancel safety
     /// Dropping the future loses nothing.
     pub async fn lost(&self) -> LossReason {
-        self.guard.lost().await
+        self.guard.guard.lost().await
     }
 
     /// Runs `work` as `#[distributed_lock]` runs a body, and releases the lock before it returns.
     ///
-    /// `work` is dropped at its next await if the lease is lost. An error of `work` takes precedence over
-    /// one of the release. A nested call for the same lock shares the lease if it is `reentrant`; otherwise it
+    /// `work` is dropped at its next await if the lease is lost, or after 5 min unless the lock has a
+    /// [`max_hold`](tairlock::Lock::max_hold). An error of `work` takes precedence over one of the
+    /// release. A nested call for the same lock shares the lease if it is `reentrant`; otherwise it
     /// gets [`Error::WouldDeadlock`] at once.
     ///
     /// # Errors
-    /// The error of `work`; [`Error::Lost`] if the lease was lost before `work` was done.
+    /// The error of `work`; [`Error::Lost`] if `work` was dropped, or the lease was lost before it was done.
     ///
     /// # Cancel safety
     /// Dropping the future drops `work` at its next await and releases the lock in the background.
@@ -112,8 +113,8 @@ impl<K> RequestLock<K> {
         report(run_and_release(self.guard, work).await)?
     }
 
-    /// As [`run`](Self::run), but `work` runs to its end under the lock even if the handler is dropped,
-    /// as when its client disconnects. Use it for work that writes to a database or another service.
+    /// As [`run`](Self::run), but `work` runs to its end under the lock even if its caller is
+    /// dropped. The handler of an extractor does not need it, because that handler finishes anyway.
     ///
     /// # Errors
     /// As [`run`](Self::run). A lost lease still drops `work`.
@@ -140,20 +141,22 @@ impl<K> RequestLock<K> {
     /// # Cancel safety
     /// Dropping the future continues the release in the background.
     pub async fn release(self) -> Result<(), Error> {
-        report(release_checked(self.guard).await)
+        report(HeldLocks::of(self.guard).release().await)
     }
 }
 
 async fn run_and_release<T, E>(
-    guard: LockGuard,
+    guard: SharedGuard,
     work: impl Future<Output = Result<T, E>>,
 ) -> Result<Result<T, E>, Error> {
+    let owner = LockOwner::of(guard, true)?;
     // No `E` lives across the release, so the future is `Send` with `Box<dyn Error>` too.
-    let output = match run_held(&guard, true, work).await? {
-        Ok(output) => output,
-        Err(error) => return Ok(Err(error)),
-    };
-    release_checked(guard).await?;
+    let (output, locks) =
+        match owner.run(|| (), work).await.map(|(output, locks)| Ok((output?, locks)))? {
+            Ok(done) => done,
+            Err(error) => return Ok(Err(error)),
+        };
+    locks.release().await?;
     Ok(Ok(output))
 }
 
@@ -167,6 +170,6 @@ impl<K> Deref for RequestLock<K> {
 
 impl<K> fmt::Debug for RequestLock<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RequestLock").field("guard", &self.guard).finish_non_exhaustive()
+        f.debug_struct("RequestLock").field("guard", &self.guard.guard).finish_non_exhaustive()
     }
 }

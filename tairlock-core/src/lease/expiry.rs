@@ -1,12 +1,13 @@
-//! The end of a lease by the clock, for tasks that wait for its loss.
+//! The timers of a holder's task: for the end of its lease, and for a limit on its work.
 
 use std::{
     fmt,
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use super::Lease;
-use crate::time::{Clock, Sleep, Timestamp};
+use crate::time::{Activity, Clock, Sleep, Timestamp};
 
 /// The clock of a lease, and the timers for the tasks that wait for its end.
 #[derive(Clone)]
@@ -52,5 +53,51 @@ impl ExpiryTimer {
         ready!(sleep.as_mut().poll(cx));
         self.0 = None;
         Poll::Ready(())
+    }
+}
+
+/// A time limit for the work under a lease, on the clock of that lease.
+pub struct Alarm {
+    timers: Timers,
+    activity: Activity,
+    limit: Duration,
+    at: Timestamp,
+    sleep: Option<Sleep>,
+}
+
+impl Alarm {
+    /// Returns the alarm that is due after `limit`.
+    #[must_use]
+    pub fn new(lease: &Lease, limit: Duration) -> Self {
+        let timers = lease.0.timers.clone();
+        let at = timers.clock.now() + limit;
+        Self { activity: timers.clock.watch(), timers, limit, at, sleep: None }
+    }
+
+    /// Lets the limit count from now on.
+    pub fn restart(&mut self) {
+        self.at = self.timers.clock.now() + self.limit;
+    }
+
+    /// Is ready when the time is over.
+    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Timers { clock, sleep_until } = &self.timers;
+        self.activity.poll(cx, |cx| {
+            while clock.now() < self.at {
+                if self.sleep.is_none() {
+                    self.sleep = clock.alarm_at(self.at, *sleep_until);
+                }
+                let Some(sleep) = &mut self.sleep else { return Poll::Pending };
+                ready!(sleep.as_mut().poll(cx));
+                self.sleep = None;
+            }
+            Poll::Ready(())
+        })
+    }
+}
+
+impl fmt::Debug for Alarm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Alarm").field("at", &self.at).finish_non_exhaustive()
     }
 }

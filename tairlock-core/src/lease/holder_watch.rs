@@ -33,7 +33,8 @@ impl Lease {
 
     /// Ends the watch of the holder's task, whose body has ended before the lease. A later loss
     /// would wake a watch that nobody polls, and a test's clock would wait for it.
-    pub(crate) fn unwatch(&self) {
+    #[doc(hidden)]
+    pub fn unwatch(&self) {
         let waker = self.lock().waker.take();
         drop(waker);
         self.end_watch();

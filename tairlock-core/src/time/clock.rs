@@ -122,6 +122,19 @@ impl Clock {
         }
     }
 
+    /// As [`Clock::sleep_until`], for a task that waits for something else. A test need not move
+    /// its clock for it.
+    pub(crate) fn alarm_at(
+        &self,
+        at: Timestamp,
+        system: fn(Timestamp) -> Option<Sleep>,
+    ) -> Option<Sleep> {
+        match self.of_test_kit() {
+            Some(clock) => Some(VirtualClock::alarm_at(clock, at)),
+            None => self.sleep_until(at, system),
+        }
+    }
+
     /// Blocks the thread until the notification, and not beyond `deadline`.
     pub fn wait(&self, notified: EventListener, deadline: Timestamp) {
         match self.of_test_kit() {

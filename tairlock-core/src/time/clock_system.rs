@@ -61,6 +61,16 @@ impl Clock {
         system(at)
     }
 
+    /// As [`Clock::sleep_until`], for a task that waits for something else. A test need not move
+    /// its clock for it.
+    pub(crate) fn alarm_at(
+        &self,
+        at: Timestamp,
+        system: fn(Timestamp) -> Option<Sleep>,
+    ) -> Option<Sleep> {
+        self.sleep_until(at, system)
+    }
+
     /// Blocks the thread until the notification, and not beyond `deadline`.
     pub fn wait(&self, notified: EventListener, deadline: Timestamp) {
         super::wait(notified, deadline);

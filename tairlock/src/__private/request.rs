@@ -47,9 +47,10 @@ pub async fn release_checked(guard: LockGuard) -> Result<(), Error> {
     HeldLocks::release_checked(guard).await.map_or(Ok(()), Err)
 }
 
-/// Limits how long `lock` is held, unless it has a limit.
-pub fn max_hold_or(lock: Lock, limit: Duration) -> Lock {
-    lock.map_options(|options| options.max_hold_or(limit))
+/// Returns how long work under `lock` may stall; `None` if its `max_hold` limits it instead.
+#[must_use]
+pub fn stall_limit(lock: &Lock, default: Duration) -> Option<Duration> {
+    lock.request.as_ref().ok()?.stall_limit(default)
 }
 
 /// Lets renewals raise the TTL of `lock` as they raise the default, although it has been set.

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use actix_web::{App, HttpServer, dev::Service as _, web};
+use actix_web::{App, HttpRequest, HttpResponse, HttpServer, dev::Service as _, web};
 use axum::{
     Router,
     extract::{Path, Request},
@@ -14,7 +14,7 @@ use axum::{
     routing,
 };
 use tairlock::{Client, Error, distributed_lock, testing::TestStore};
-use tairlock_axum::{LockLayer, LockRejection, Locked, OnCancel, RequestLock};
+use tairlock_axum::{LockLayer, LockRejection, Locked, OnCancel, TairlockLayer};
 use tairlock_tests::HANG_TIMEOUT;
 use tokio::sync::{Notify, oneshot};
 
@@ -103,15 +103,6 @@ impl Shop {
         }
     }
 
-    async fn by_extractor(
-        self,
-        lock: RequestLock<ItemNoWait>,
-        (form, id): (String, u64),
-    ) -> Result<(), Error> {
-        let work = async move { self.table.redeem(id).await };
-        if form == "finish" { lock.run_to_end(work).await } else { lock.run(work).await }
-    }
-
     /// Runs `request`, and tells the test after the framework has dropped it.
     async fn watch<F: Future>(self, request: F) -> F::Output {
         struct Signal(Option<Arc<Notify>>);
@@ -149,27 +140,30 @@ impl Shop {
         self.table.take_rows()
     }
 
-    async fn assert_only_finish_is_safe(&self, addr: SocketAddr, ways: &[&str]) {
-        assert_eq!(self.rows(addr, "attribute/default").await, 20);
-        for way in ways {
-            assert_eq!(self.rows(addr, &format!("{way}/finish")).await, 20, "{way}");
-            assert_eq!(self.rows(addr, &format!("{way}/drop")).await, 40, "{way}");
+    /// Asserts that only the routes that have chosen `drop` redeem a coupon twice.
+    async fn assert_safe(&self, addr: SocketAddr, routes: &[&str]) {
+        let shared =
+            ["attribute/default", "attribute/finish", "attribute/drop", "extractor", "closure"];
+        for route in shared.iter().chain(routes) {
+            let expected = if route.ends_with("/drop") { 40 } else { 20 };
+            assert_eq!(self.rows(addr, route).await, expected, "{route}");
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn axum_handler_that_finishes_redeems_each_coupon_once() {
+async fn axum_handler_redeems_each_coupon_once() {
     use axum::Extension;
 
     let shop = Shop::new();
     let attribute = async |Extension(shop): Extension<Shop>, Path(path): Path<(String, u64)>| {
         shop.by_attribute(path).await.map_err(LockRejection::from)
     };
-    let extractor = async |Extension(shop): Extension<Shop>,
-                           Path(path): Path<(String, u64)>,
-                           lock: Locked<ItemNoWait>| {
-        shop.by_extractor(lock.into_lock(), path).await.map_err(LockRejection::from)
+    let extractor = async |Extension(shop): Extension<Shop>, item: Locked<ItemNoWait>| {
+        shop.table.redeem(item.0.0).await.map_err(LockRejection::from)
+    };
+    let closure = |Extension(shop): Extension<Shop>, Path(id), _: Locked<ItemNoWait>| async move {
+        shop.table.redeem(id).await.map_err(LockRejection::from)
     };
     let plain = async |Extension(shop): Extension<Shop>, Path(id): Path<u64>| {
         shop.table.redeem(id).await.map_err(LockRejection::from)
@@ -183,59 +177,54 @@ async fn axum_handler_that_finishes_redeems_each_coupon_once() {
     };
     let app = Router::new()
         .route("/attribute/{form}/{id}", routing::post(attribute))
-        .route("/extractor/{form}/{id}", routing::post(extractor))
+        .route("/extractor/{id}", routing::post(extractor))
+        .route("/closure/{id}", routing::post(closure))
         .route(
             "/layer/drop/{id}",
             routing::post(plain).layer(layer.clone().on_cancel(OnCancel::Drop)),
         )
-        .route("/layer/finish/{id}", routing::post(plain).layer(layer))
+        .route("/layer/default/{id}", routing::post(plain).layer(layer))
+        .layer(TairlockLayer::new(shop.locks.clone()))
         .layer(from_fn(watch))
-        .layer(Extension(shop.clone()))
-        .with_state(shop.locks.clone());
+        .layer(Extension(shop.clone()));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let addr = listener.local_addr().expect("an address");
     tokio::spawn(axum::serve(listener, app).into_future());
-    shop.assert_only_finish_is_safe(addr, &["attribute", "extractor", "layer"]).await;
+    shop.assert_safe(addr, &["layer/default", "layer/drop"]).await;
 }
 
 #[actix_web::test]
-async fn actix_handler_that_finishes_redeems_each_coupon_once() {
-    use tairlock_actix::{LockRejection, Locked};
+async fn actix_handler_redeems_each_coupon_once() {
+    use tairlock_actix::{LockRejection, Locked, TairlockMiddleware};
     type Path = web::Path<(String, u64)>;
 
     async fn attribute(shop: web::ThinData<Shop>, path: Path) -> Result<String, LockRejection> {
         shop.0.by_attribute(path.into_inner()).await?;
         Ok(String::new())
     }
+    // Neither the request nor the response is `Send`.
     async fn extractor(
         shop: web::ThinData<Shop>,
-        path: Path,
-        lock: Locked<ItemNoWait>,
-    ) -> Result<String, LockRejection> {
-        shop.0.by_extractor(lock.into_lock(), path.into_inner()).await?;
-        Ok(String::new())
+        _: HttpRequest,
+        item: Locked<ItemNoWait>,
+    ) -> Result<HttpResponse, LockRejection> {
+        shop.table.redeem(item.0.0).await?;
+        Ok(HttpResponse::Ok().finish())
     }
-    async fn not_send(
-        shop: web::ThinData<Shop>,
-        id: web::Path<u64>,
-        lock: Locked<ItemNoWait>,
-    ) -> Result<String, LockRejection> {
-        let id = std::rc::Rc::new(*id);
-        let work = async move { shop.table.redeem(*id).await };
-        actix_web::rt::spawn(lock.into_lock().run(work)).await.expect("no panic")?;
-        Ok(String::new())
-    }
+    let closure = |shop: web::ThinData<Shop>, id: web::Path<u64>, _: Locked<ItemNoWait>| async move {
+        shop.table.redeem(*id).await.map(|()| "").map_err(LockRejection::from)
+    };
     let shop = Shop::new();
     let served = shop.clone();
     let app = move || {
         let shop = served.clone();
         App::new()
             .app_data(web::ThinData(shop.clone()))
-            .app_data(shop.locks.clone())
+            .wrap(TairlockMiddleware::new(shop.locks.clone()))
             .wrap_fn(move |request, inner| shop.clone().watch(inner.call(request)))
             .route("/attribute/{form}/{id}", web::post().to(attribute))
-            .route("/extractor/{form}/{id}", web::post().to(extractor))
-            .route("/not-send/{id}", web::post().to(not_send))
+            .route("/extractor/{id}", web::post().to(extractor))
+            .route("/closure/{id}", web::post().to(closure))
     };
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let addr = listener.local_addr().expect("an address");
@@ -243,7 +232,6 @@ async fn actix_handler_that_finishes_redeems_each_coupon_once() {
     let server = server.expect("a server").run();
     let handle = server.handle();
     actix_web::rt::spawn(server);
-    shop.assert_only_finish_is_safe(addr, &["attribute", "extractor"]).await;
-    assert_eq!(shop.rows(addr, "not-send").await, 20);
+    shop.assert_safe(addr, &[]).await;
     handle.stop(false).await;
 }

@@ -1,10 +1,13 @@
 //! The deprecated functions of the integrations do what their successors do.
 #![allow(deprecated)]
 
-use actix_web::{FromRequest as _, test::TestRequest};
+use actix_web::{
+    App,
+    test::{TestRequest, call_service, init_service},
+    web,
+};
 use axum::{
     body::Body,
-    extract::FromRequestParts as _,
     http::{Request, Response},
     routing::post,
 };
@@ -15,18 +18,24 @@ use tower::{Layer as _, ServiceExt as _};
 use crate::{
     fixtures::Report,
     retry_statuses::{probe, send},
-    services::FRAMEWORKS,
+    services::{FRAMEWORKS, endless},
 };
 
 #[actix_web::test]
 async fn extractors_return_their_lock_or_their_rejection() {
     let client = Client::in_memory();
-    let (mut parts, ()) = Request::new(()).into_parts();
-    let request = TestRequest::default().app_data(client.clone()).to_http_request();
-    let locked = tairlock_axum::Locked::<Report>::from_request_parts(&mut parts, &client);
-    locked.await.expect("it is free").into_held().release().await.expect("it was held");
-    let locked = tairlock_actix::Locked::<Report>::extract(&request);
-    locked.await.expect("it is free").into_held().release().await.expect("it was held");
+    let handler = async |locked: tairlock_axum::Locked<Report>| {
+        locked.into_held().release().await.expect("it was held");
+    };
+    let service = tairlock_axum::TairlockLayer::new(client.clone()).layer(post(handler));
+    let response = service.oneshot(Request::post("/").body(Body::empty()).unwrap()).await;
+    assert_eq!(response.unwrap().status(), 200);
+    let handler = async |locked: tairlock_actix::Locked<Report>| {
+        locked.into_held().release().await.map(|()| "").expect("it was held")
+    };
+    let app = App::new().wrap(tairlock_actix::TairlockMiddleware::new(client));
+    let app = init_service(app.default_service(web::to(handler))).await;
+    assert_eq!(call_service(&app, TestRequest::get().to_request()).await.status(), 200);
 
     let by_axum = tairlock_axum::Refused::from(Rejection::from(BadKey("no id")));
     let by_actix = tairlock_actix::Refused::from(by_axum.refusal().clone());
@@ -39,7 +48,7 @@ async fn lock_layer_obeys_its_options() {
     let store = TestStore::new();
     let answers = Answers::new(|_| Response::builder().status(418).body("".into()).unwrap());
     let layer = LockLayer::of::<Report>(store.client()).answers(answers).until(Until::Body);
-    let service = layer.layer(post(async || "report"));
+    let service = layer.layer(post(async || Body::from_stream(endless())));
     let call =
         || store.run(service.clone().oneshot(Request::post("/").body(Body::empty()).unwrap()));
     let unread = call().await.unwrap();

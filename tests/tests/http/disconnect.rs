@@ -1,25 +1,20 @@
-//! Tests of clients that disconnect in the middle of a request.
+//! Tests of clients that disconnect or stall in the middle of a request.
 
-use std::{
-    net::SocketAddr,
-    time::{Duration, Instant},
-};
+use std::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Full};
 use hyper::Request;
-use tairlock::{Client, Error};
+use tairlock::{Client, Error, testing::TestStore};
+use tairlock_tower::LockKey as _;
+use tokio::{io::AsyncWriteExt as _, net::TcpStream, task::yield_now};
 
 use crate::{
-    fixtures::Probe,
-    http_client::{Connection, request},
-    services::Framework,
+    fixtures::{Probe, Report},
+    http_client::{Connection, post, request},
+    services::{FRAMEWORKS, Framework},
     with_timeout,
 };
-
-/// Paths, and whether the connection is reset rather than closed.
-const PATHS: [(&str, bool); 4] =
-    [("/attribute/1", false), ("/attribute/1", true), ("/extractor/1", false), ("/run/1", true)];
 
 async fn open(addr: SocketAddr, resetting: bool) -> Connection {
     if resetting { Connection::open_resetting(addr).await } else { Connection::open(addr).await }
@@ -52,18 +47,16 @@ pub(crate) async fn disconnect_during(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn axum_drops_handler_on_disconnect() {
-    let probe = Probe::new(Client::in_memory());
-    let service = Framework::Axum.serve(&probe).await;
-    for (path, resetting) in PATHS {
+async fn annotated_handler_is_dropped_on_disconnect() {
+    for (framework, resetting) in
+        [(Framework::Axum, false), (Framework::Axum, true), (Framework::Actix, true)]
+    {
+        let probe = Probe::new(Client::in_memory());
+        let service = framework.serve(&probe).await;
         probe.close_gate();
-        let began = Instant::now();
-        let connection = open(service.addr, resetting).await;
-        disconnect_in_handler(&probe, connection, path).await;
+        disconnect_in_handler(&probe, open(service.addr, resetting).await, "/attribute/1").await;
         with_timeout(probe.ended()).await;
         with_timeout(probe.wait_unlocked("item:1")).await;
-        // The ttl is 10 s, so this was the release.
-        assert!(began.elapsed() < Duration::from_secs(10), "{path}: {:?}", began.elapsed());
         assert_eq!(probe.completed(), 0);
     }
 }
@@ -102,18 +95,116 @@ async fn actix_completes_handler_after_close() {
     }
 }
 
+/// Sends the head of a request, and none of its body.
+async fn stall_upload(addr: SocketAddr, probe: &Probe) -> TcpStream {
+    let mut socket = TcpStream::connect(addr).await.expect("a connection");
+    let head = b"POST /closure/1 HTTP/1.1\r\nhost: shop.test\r\ncontent-length: 9\r\n\r\n";
+    socket.write_all(head).await.expect("a connection");
+    while probe.is_unlocked("item:1").await {
+        yield_now().await;
+    }
+    socket
+}
+
+/// The handler finishes after a hang-up, so it must not wait for the rest of its body.
 #[tokio::test(flavor = "multi_thread")]
-async fn actix_drops_handler_on_reset() {
-    let probe = Probe::new(Client::in_memory());
-    let service = Framework::Actix.serve(&probe).await;
-    for path in ["/attribute/1", "/extractor/1", "/run/1"] {
-        probe.close_gate();
-        let began = Instant::now();
-        let connection = Connection::open_resetting(service.addr).await;
-        disconnect_in_handler(&probe, connection, path).await;
-        with_timeout(probe.ended()).await;
+async fn reset_during_an_upload_frees_the_lock() {
+    for framework in FRAMEWORKS {
+        let probe = Probe::new(Client::in_memory());
+        let service = framework.serve(&probe).await;
+        let socket = with_timeout(stall_upload(service.addr, &probe)).await;
+        socket.set_zero_linger().expect("a socket option");
+        drop(socket);
         with_timeout(probe.wait_unlocked("item:1")).await;
-        assert!(began.elapsed() < Duration::from_secs(10), "{path}: {:?}", began.elapsed());
+        assert_eq!(probe.starts(), 0, "{framework:?}");
+    }
+}
+
+/// The handler used to go on without its lock, and to answer 200.
+#[tokio::test(flavor = "multi_thread")]
+async fn handler_is_ended_with_its_lock_after_five_minutes() {
+    for framework in FRAMEWORKS {
+        let store = TestStore::new();
+        let probe = Probe::new(store.client());
+        let service = framework.serve(&probe).await;
+        probe.close_gate();
+        for &path in framework.lock_paths()[1..].iter().chain(&["/closure/1"]) {
+            let addr = service.addr;
+            let response = tokio::spawn(async move { post(addr, path, &[], "").await });
+            with_timeout(probe.started()).await;
+            store.advance(Duration::from_secs(299)).await;
+            assert!(!response.is_finished(), "{framework:?} {path}");
+            store.advance(Duration::from_secs(1)).await;
+            let response = with_timeout(response).await.expect("no panic");
+            assert_eq!((response.status, response.kind_or_body()), (503, "lost"));
+            with_timeout(probe.ended()).await;
+            // Its last write may still land.
+            store.assert_held("item:1");
+            store.advance(Duration::from_secs(2)).await;
+            store.assert_released("item:1");
+        }
         assert_eq!(probe.completed(), 0);
+    }
+}
+
+/// The handler runs in the task of the idempotency layer, which the owner of its lock cannot end.
+#[tokio::test(flavor = "multi_thread")]
+async fn idempotent_handler_keeps_its_lock_for_as_long_as_it_runs() {
+    for framework in FRAMEWORKS {
+        let store = TestStore::new();
+        let probe = Probe::new(store.client());
+        let service = framework.serve(&probe).await;
+        probe.close_gate();
+        let headers = [("idempotency-key", "a"), ("x-account", "ada")];
+        let request = request("POST", "/guarded/closure/1", &headers, "");
+        disconnect_during(&probe, open(service.addr, true).await, request).await;
+        store.advance(Duration::from_secs(600)).await;
+        store.assert_held("item:1");
+        probe.open_gate();
+        let retry = store.run(post(service.addr, "/guarded/closure/1", &headers, "")).await;
+        assert_eq!((retry.status, probe.completed()), (200, 1), "{framework:?}");
+        store.run(probe.wait_unlocked("item:1")).await;
+    }
+}
+
+/// Every stream used to run, because its permit ended with the handler.
+#[tokio::test(flavor = "multi_thread")]
+async fn limit_counts_streams_until_their_clients_hang_up_or_stop_reading() {
+    for (framework, path) in [
+        (Framework::Axum, "/export"),
+        (Framework::Axum, "/layered-export"),
+        (Framework::Actix, "/export"),
+    ] {
+        let store = TestStore::new();
+        let probe = Probe::new(store.client());
+        let service = framework.serve(&probe).await;
+        let export = async || {
+            let mut connection = Connection::open(service.addr).await;
+            let head = with_timeout(connection.send_for_head(request("POST", path, &[], ""))).await;
+            (head, connection)
+        };
+        let mut running = Vec::new();
+        for _ in 0..6 {
+            running.push(export().await);
+        }
+        running.retain(|(head, _)| head.status() != 429);
+        assert_eq!(running.len(), Report::PERMITS as usize, "{framework:?} {path}");
+
+        let (_head, connection) = running.pop().expect("a stream");
+        connection.disconnect().await;
+        with_timeout(async { while export().await.0.status() != 200 {} }).await;
+
+        // Nobody reads the other streams, which stall once the sockets are full.
+        let key = Report::from_request(&request("POST", path, &[], "").into_parts().0);
+        let key = key.expect("a key").key().finish();
+        with_timeout(async {
+            while store.client().inspect(&key).await.expect("in memory").is_some() {
+                store.advance(Duration::from_secs(300)).await;
+            }
+        })
+        .await;
+        for (head, _connection) in running {
+            with_timeout(head.into_body().collect()).await.expect_err("the body is incomplete");
+        }
     }
 }

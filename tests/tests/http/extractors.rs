@@ -1,10 +1,29 @@
 //! Tests of extractors: what their keys are read from, closures, and two in one handler.
 
-use actix_web::{FromRequest as _, HttpMessage as _, ResponseError as _, test::TestRequest};
-use axum::{Router, body::Body, http::Request, routing::put};
+use std::{
+    future::pending,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use actix_web::{
+    App, FromRequest as _, HttpMessage as _, ResponseError as _,
+    test::{self, TestRequest},
+    web,
+};
+use axum::{
+    Router,
+    body::Body,
+    http::Request,
+    middleware::{Next, from_fn},
+    routing::put,
+};
 use http_body_util::BodyExt as _;
-use tairlock::{Client, KeyBuilder};
-use tairlock_tower::{InvalidLockKey, LockKey, Rejection, RequestHead};
+use tairlock::{Client, KeyBuilder, testing::TestStore};
+use tairlock_actix::TairlockMiddleware;
+use tairlock_axum::TairlockLayer;
+use tairlock_tower::{InvalidLockKey, LockKey, Rejection, RequestHead, RequestOutcome};
+use tokio::sync::mpsc::unbounded_channel;
 use tower::ServiceExt as _;
 
 use crate::{fixtures::Probe, http_client::post, services::FRAMEWORKS, start_server, with_timeout};
@@ -25,6 +44,10 @@ impl LockKey for Head {
     }
 }
 
+async fn key_on_actix(head: tairlock_actix::Locked<Head>) -> String {
+    head.lease().key().to_string()
+}
+
 /// A nested router of axum hides the beginning of the path from its handlers.
 #[actix_web::test]
 async fn key_is_read_from_the_same_parts_in_both_frameworks() {
@@ -33,14 +56,20 @@ async fn key_is_read_from_the_same_parts_in_both_frameworks() {
     let cart = put(async |head: tairlock_axum::Locked<Head>| head.lease().key().to_string());
     let app = Router::new().nest("/shop", Router::new().route("/cart", cart));
     let request = Request::put(uri).header("x-tenant", "acme").extension(7_u32).body(Body::empty());
-    let response = app.with_state(Client::in_memory()).oneshot(request.unwrap()).await.unwrap();
+    let response =
+        app.layer(TairlockLayer::new(Client::in_memory())).oneshot(request.unwrap()).await.unwrap();
     assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), expected);
 
     let request = TestRequest::put().uri(uri).insert_header(("x-tenant", "acme"));
-    let request = request.app_data(Client::in_memory()).to_http_request();
+    let request = request.to_request();
     request.extensions_mut().insert(7_u32);
-    let head = tairlock_actix::Locked::<Head>::extract(&request).await.expect("it is free");
-    assert_eq!(head.lease().key().to_string(), expected);
+    let app = test::init_service(
+        App::new()
+            .default_service(web::to(key_on_actix))
+            .wrap(TairlockMiddleware::new(Client::in_memory())),
+    )
+    .await;
+    assert_eq!(test::call_and_read_body(&app, request).await, expected);
 }
 
 #[actix_web::test]
@@ -48,25 +77,89 @@ async fn repeated_header_names_no_lock() {
     let app = Router::new().route("/", put(async |_: tairlock_axum::Locked<Head>| ()));
     let request = Request::put("/").header("x-tenant", "a").header("x-tenant", "b");
     let request = request.body(Body::empty()).unwrap();
-    let response = app.with_state(Client::in_memory()).oneshot(request).await.unwrap();
+    let response =
+        app.layer(TairlockLayer::new(Client::in_memory())).oneshot(request).await.unwrap();
     assert_eq!(response.status(), 400);
 
     let request = TestRequest::put().append_header(("x-tenant", "a"));
-    let request = request.append_header(("x-tenant", "b")).app_data(Client::in_memory());
-    let extracted = tairlock_actix::Locked::<Head>::extract(&request.to_http_request()).await;
-    assert_eq!(extracted.err().expect("no key").status_code(), 400);
+    let request = request.append_header(("x-tenant", "b")).to_request();
+    let app = App::new().default_service(web::to(key_on_actix));
+    let app = test::init_service(app.wrap(TairlockMiddleware::new(Client::in_memory()))).await;
+    assert_eq!(test::call_service(&app, request).await.status(), 400);
 }
 
 #[actix_web::test]
-async fn extractor_without_a_client_is_a_server_error() {
-    let request = TestRequest::put().insert_header(("x-tenant", "acme")).to_http_request();
+async fn extractor_without_its_layer_is_a_server_error() {
+    let app = Router::new().route("/", put(async |_: tairlock_axum::Locked<Head>| ()));
+    let request = Request::put("/").header("x-tenant", "acme").body(Body::empty()).unwrap();
+    let response = app.with_state(Client::in_memory()).oneshot(request).await.unwrap();
+    assert!(matches!(response.extensions().get(), Some(Rejection::LayerMissing)));
+    assert_eq!(response.status(), 500);
+
+    let request = TestRequest::put().insert_header(("x-tenant", "acme"));
+    let request = request.app_data(Client::in_memory()).to_http_request();
     let rejected =
-        tairlock_actix::Locked::<Head>::extract(&request).await.err().expect("no client");
-    assert!(matches!(rejected.rejection(), Rejection::ClientMissing), "{rejected:?}");
+        tairlock_actix::Locked::<Head>::extract(&request).await.err().expect("no middleware");
+    assert!(matches!(rejected.rejection(), Rejection::LayerMissing), "{rejected:?}");
     assert_eq!(rejected.status_code(), 500);
 }
 
-/// On actix the closure is `|_item| async move { … }`, which drops its argument at once. On axum it is `async |_item|`.
+/// The layer is on the whole router, and must not keep its long polls alive.
+#[tokio::test]
+async fn request_without_a_lock_is_cancelled_and_has_no_time_limit() {
+    let store = TestStore::new();
+    let running = Arc::new(());
+    let of_handler = Arc::downgrade(&running);
+    let work = async |running: Weak<()>| {
+        let _running = running.upgrade();
+        pending::<()>().await;
+    };
+    let of_early = of_handler.clone();
+    let early = move |head: tairlock_axum::Locked<Head>| {
+        drop(head.into_lock());
+        work(of_early)
+    };
+    let app =
+        Router::new().route("/poll", put(move || work(of_handler))).route("/early", put(early));
+    let app = app.layer(TairlockLayer::new(store.client()));
+    let [poll, early] = ["/poll", "/early"].map(|path| {
+        let request = Request::put(path).header("x-tenant", "acme").body(Body::empty()).unwrap();
+        tokio::spawn(app.clone().oneshot(request))
+    });
+    store.advance(Duration::from_secs(1)).await;
+    store.assert_all_released();
+    store.advance(Duration::from_secs(600)).await;
+    assert!(!early.is_finished() && !poll.is_finished());
+    poll.abort();
+    assert!(poll.await.is_err());
+    assert_eq!(Arc::strong_count(&running), 2);
+}
+
+/// A middleware's task outlives a request that still waits for its lock. Nobody would keep that lock.
+#[tokio::test]
+async fn handler_of_a_dropped_request_does_not_start_in_another_task() {
+    let store = TestStore::new();
+    let elsewhere = store.hold("PUT /? acme 0");
+    let (spawned, mut tasks) = unbounded_channel();
+    let spawn = move |request: Request<Body>, next: Next| {
+        spawned.send(tokio::spawn(next.run(request))).expect("the test listens");
+        pending::<()>()
+    };
+    let app = Router::new().route("/", put(async |_: tairlock_axum::Locked<Head>| ()));
+    let app = app.layer(from_fn(spawn)).layer(TairlockLayer::new(store.client()));
+    let request = Request::put("/").header("x-tenant", "acme").body(Body::empty()).unwrap();
+    let task = tokio::select! {
+        _ = app.oneshot(request) => panic!("a response"),
+        task = tasks.recv() => task.expect("a task"),
+    };
+    drop(elsewhere);
+    let response = store.run(task).await.expect("no panic");
+    assert_eq!(response.status(), 503);
+    assert_eq!(response.extensions().get(), Some(&RequestOutcome::NotExecuted));
+    store.assert_all_released();
+}
+
+/// The closure is `|_item| async move { … }`, which drops its argument at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn closure_that_ignores_its_extractor_excludes() {
     for framework in FRAMEWORKS {

@@ -17,7 +17,7 @@ async fn handlers_of_one_key_run_one_at_a_time() {
     let probe = Probe::new(Client::connect(server.url()).await.expect("a client"));
     for framework in FRAMEWORKS {
         let service = framework.serve(&probe).await;
-        for &path in framework.lock_paths().iter().chain(&["/extractor/1"]) {
+        for &path in framework.lock_paths() {
             let before = probe.completed();
             let addr = service.addr;
             let requests: Vec<_> = (0..64)

@@ -11,8 +11,10 @@ use futures_util::{
     stream::{self, LocalBoxStream},
 };
 use tairlock::{Client, KeyBuilder, Lock, testing::TestStore};
+use tairlock_actix::TairlockMiddleware;
+use tairlock_axum::TairlockLayer;
 use tairlock_tests::HANG_TIMEOUT;
-use tairlock_tower::{InvalidLockKey, LockKey, LockLayer, PermitKey, ReleaseOn, RequestHead};
+use tairlock_tower::{InvalidLockKey, LockKey, LockLayer, PermitKey, RequestHead};
 use tower::{ServiceBuilder, ServiceExt as _};
 
 use crate::start_server;
@@ -115,7 +117,7 @@ const FORMS: [Form; 4] = [Form::TowerLayer, Form::AxumLayer, Form::AxumPermit, F
 /// A response whose endless body keeps its permits until it is dropped.
 struct Opened {
     status: u16,
-    body: LocalBoxStream<'static, Bytes>,
+    body: LocalBoxStream<'static, Result<Bytes, String>>,
 }
 
 /// A request of `tenant`, whose plan has so many `permits`.
@@ -134,14 +136,11 @@ impl Call<'_> {
                 let service = ServiceBuilder::new().layer(self.layer::<K>()).service_fn(respond);
                 opened(service.oneshot(self.request()).await.unwrap().map(Body::new))
             }
-            Form::AxumLayer => self.on_axum(get(async || body(())).layer(self.layer::<K>())).await,
-            Form::AxumPermit => {
-                self.on_axum(get(async |permit: tairlock_axum::Permit<K>| body(permit))).await
-            }
+            Form::AxumLayer => self.on_axum(get(async || body()).layer(self.layer::<K>())).await,
+            Form::AxumPermit => self.on_axum(get(async |_: tairlock_axum::Permit<K>| body())).await,
             Form::ActixPermit => {
-                let handler = async |permit: tairlock_actix::Permit<K>| {
-                    HttpResponse::Ok().streaming(events(permit))
-                };
+                let handler =
+                    async |_: tairlock_actix::Permit<K>| HttpResponse::Ok().streaming(events());
                 self.on_actix(web::to(handler)).await
             }
         }
@@ -155,15 +154,15 @@ impl Call<'_> {
                 let service = layers.service_fn(respond);
                 opened(service.oneshot(self.request()).await.unwrap().map(Body::new))
             }
-            Form::AxumLayer => self.on_axum(get(async || body(())).layer(layers)).await,
+            Form::AxumLayer => self.on_axum(get(async || body()).layer(layers)).await,
             Form::AxumPermit => {
                 use tairlock_axum::Permit;
-                self.on_axum(get(async |a: Permit<A>, b: Permit<B>| body((a, b)))).await
+                self.on_axum(get(async |_: Permit<A>, _: Permit<B>| body())).await
             }
             Form::ActixPermit => {
                 use tairlock_actix::Permit;
                 let handler =
-                    async |a: Permit<A>, b: Permit<B>| HttpResponse::Ok().streaming(events((a, b)));
+                    async |_: Permit<A>, _: Permit<B>| HttpResponse::Ok().streaming(events());
                 self.on_actix(web::to(handler)).await
             }
         }
@@ -174,7 +173,7 @@ impl Call<'_> {
         let limit = K::from_request(&self.request().into_parts().0).expect("a key");
         let key = limit.key().finish();
         let layer = LockLayer::new(self.client.clone(), move |_| Some(key.clone()));
-        layer.permits(limit.permits()).options(K::options).release_on(ReleaseOn::ResponseBody)
+        layer.permits(limit.permits()).options(K::options)
     }
 
     fn request(self) -> Request<Body> {
@@ -182,43 +181,45 @@ impl Call<'_> {
         request.header("x-permits", self.permits).body(Body::empty()).expect("a request")
     }
 
-    async fn on_axum(self, route: axum::routing::MethodRouter<Client>) -> Opened {
-        let app = Router::new().route("/", route).with_state(self.client.clone());
+    async fn on_axum(self, route: axum::routing::MethodRouter) -> Opened {
+        let app = Router::new().route("/", route).layer(TairlockLayer::new(self.client.clone()));
         opened(app.oneshot(self.request()).await.unwrap())
     }
 
     async fn on_actix(self, route: Route) -> Opened {
-        let app = App::new().app_data(self.client.clone()).route("/", route);
+        let app = App::new().wrap(TairlockMiddleware::new(self.client.clone())).route("/", route);
         let request = test::TestRequest::get().insert_header(("x-tenant", self.tenant));
         let request = request.insert_header(("x-permits", self.permits)).to_request();
         let response = test::call_service(&test::init_service(app).await, request).await;
         let status = response.status().as_u16();
         let mut body = response.into_body();
         let chunks = stream::poll_fn(move |cx| Pin::new(&mut body).poll_next(cx));
-        Opened { status, body: chunks.map(|chunk| chunk.expect("a chunk")).boxed_local() }
+        Opened {
+            status,
+            body: chunks.map(|chunk| chunk.map_err(|error| error.to_string())).boxed_local(),
+        }
     }
 }
 
-/// Returns an endless stream into which `held` has moved.
-fn events<T>(held: T) -> impl Stream<Item = Result<Bytes, Infallible>> {
-    stream::repeat_with(move || {
-        let _held = &held;
-        Ok(Bytes::from("event"))
-    })
+fn events() -> impl Stream<Item = Result<Bytes, Infallible>> {
+    stream::repeat(Ok(Bytes::from("event")))
 }
 
-fn body(held: impl Send + 'static) -> Body {
-    Body::from_stream(events(held))
+fn body() -> Body {
+    Body::from_stream(events())
 }
 
 async fn respond(_: Request<Body>) -> Result<Response, Infallible> {
-    Ok(Response::new(body(())))
+    Ok(Response::new(body()))
 }
 
 fn opened(response: Response) -> Opened {
     let status = response.status().as_u16();
     let chunks = response.into_body().into_data_stream();
-    Opened { status, body: chunks.map(|chunk| chunk.expect("a chunk")).boxed_local() }
+    Opened {
+        status,
+        body: chunks.map(|chunk| chunk.map_err(|error| error.to_string())).boxed_local(),
+    }
 }
 
 /// The three steps of `docs/guide/semaphores.md`, while a request with the old number goes on.
@@ -269,21 +270,28 @@ fn statuses(responses: &[Opened]) -> Vec<u16> {
     responses.iter().map(|response| response.status).collect()
 }
 
+/// The stream used to go on without its permit after five minutes.
 #[actix_web::test]
-async fn stream_outlasts_its_permit_unless_max_hold_is_raised() {
-    async fn check<K: Limit>(form: Form, seconds: u64) {
+async fn stream_keeps_its_permit_while_it_flows_and_ends_with_it() {
+    /// Reads after each of the `pauses`, and expects the end so many seconds after the last one.
+    async fn check<K: Limit>(form: Form, pauses: &[u64], end: u64) {
         let store = TestStore::new();
         let call = Call { client: &store.client(), tenant: "ada", permits: 1 };
         let mut first = call.open::<K>(form).await;
-        store.advance(Duration::from_secs(seconds - 1)).await;
-        assert_eq!(call.open::<K>(form).await.status, 429, "{form:?} {seconds}");
-        store.advance(Duration::from_secs(1)).await;
-        assert_eq!(call.open::<K>(form).await.status, 200, "{form:?} {seconds}");
-        assert_eq!(first.body.next().await.expect("the stream goes on"), "event");
+        for &pause in pauses {
+            store.advance(Duration::from_secs(pause)).await;
+            assert_eq!(first.body.next().await, Some(Ok("event".into())), "{form:?}");
+        }
+        store.advance(Duration::from_secs(end - 1)).await;
+        assert_eq!(call.open::<K>(form).await.status, 429, "{form:?} {end}");
+        store.advance(Duration::from_secs(3)).await;
+        assert_eq!(call.open::<K>(form).await.status, 200, "{form:?} {end}");
+        let error = first.body.next().await.expect("no regular end").expect_err("no event");
+        assert!(error.contains("`max_hold`"), "{error}");
     }
     for form in FORMS {
-        check::<Tenant>(form, 300).await;
-        check::<Lasting>(form, 3600).await;
+        check::<Tenant>(form, &[299, 299, 299], 300).await;
+        check::<Lasting>(form, &[600], 3000).await;
     }
 }
 

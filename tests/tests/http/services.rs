@@ -22,8 +22,8 @@ impl Framework {
     /// The paths whose lock is free before the response is sent: one for each way to acquire it.
     pub(crate) const fn lock_paths(self) -> &'static [&'static str] {
         match self {
-            Self::Axum => &["/attribute/1", "/run/1", "/layered/1"],
-            Self::Actix => &["/attribute/1", "/run/1"],
+            Self::Axum => &["/attribute/1", "/extractor/1", "/run/1", "/layered/1"],
+            Self::Actix => &["/attribute/1", "/extractor/1", "/run/1"],
         }
     }
 
@@ -88,4 +88,10 @@ mod streamed {
     pub(crate) fn chunks() -> [&'static str; CHUNKS] {
         ["0123456789"; CHUNKS]
     }
+}
+
+/// Returns a body that flows for as long as its client reads.
+pub(crate) fn endless()
+-> impl futures_util::Stream<Item = Result<bytes::Bytes, std::convert::Infallible>> {
+    futures_util::stream::repeat(Ok(bytes::Bytes::from_static(&[b'.'; 65_536])))
 }

@@ -7,9 +7,14 @@ use std::{
     thread,
 };
 
-use actix_web::{App, HttpServer, dev::ServerHandle, rt, web};
+use actix_web::{
+    App, HttpMessage as _, HttpRequest, HttpServer,
+    dev::{ServerHandle, Service as _},
+    rt, web,
+};
+use futures_util::FutureExt as _;
 use tairlock::{Client, Error, distributed_lock, run_once};
-use tairlock_actix::{LockRejection, Locked};
+use tairlock_actix::{LockRejection, Locked, TairlockMiddleware};
 use tairlock_tests::HANG_TIMEOUT;
 use tokio::sync::{
     mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
@@ -24,7 +29,7 @@ use crate::{
 
 /// The steps of one transfer after its debit. The channel closes when the body and its tasks are gone.
 type Steps = UnboundedReceiver<&'static str>;
-/// Resolves when actix has dropped the handler.
+/// Resolves when actix has dropped the request.
 type Reset = oneshot::Receiver<()>;
 type Path = web::Path<(String, u64)>;
 
@@ -86,18 +91,20 @@ async fn by_attribute(bank: web::ThinData<Bank>, path: Path) -> Result<String, L
 async fn by_extractor(
     bank: web::ThinData<Bank>,
     path: Path,
+    request: HttpRequest,
     lock: Locked<ItemNoWait>,
 ) -> Result<String, LockRejection> {
-    let (_handler, reset) = oneshot::channel();
-    let (lock, work) = (lock.into_lock(), bank.0.transfer(reset));
+    let reset = request.extensions_mut().remove().expect("the outer middleware has inserted it");
+    let work = bank.0.transfer(reset);
     Ok(match &*path.0 {
-        "to-end" => lock.run_to_end(work).await,
-        _ => rt::spawn(lock.run(work)).await.expect("no panic"),
+        "plain" => work.await,
+        "to-end" => lock.into_lock().run_to_end(work).await,
+        _ => rt::spawn(lock.into_lock().run(work)).await.expect("no panic"),
     }?)
 }
 
-const FINISHING: [&str; 4] =
-    ["attribute/lock", "attribute/clone", "attribute/once", "extractor/to-end"];
+const FINISHING: [&str; 5] =
+    ["attribute/lock", "attribute/clone", "attribute/once", "extractor/plain", "extractor/to-end"];
 
 struct Service {
     locks: Client,
@@ -113,7 +120,12 @@ impl Service {
         let app = move || {
             App::new()
                 .app_data(web::ThinData(bank.clone()))
-                .app_data(bank.locks.clone())
+                .wrap(TairlockMiddleware::new(bank.locks.clone()))
+                .wrap_fn(|request, inner| {
+                    let (connection, reset) = oneshot::channel::<()>();
+                    request.extensions_mut().insert(reset);
+                    inner.call(request).inspect(|_| drop(connection))
+                })
                 .route("/attribute/{form}/{id}", web::post().to(by_attribute))
                 .route("/extractor/{form}/{id}", web::post().to(by_extractor))
         };
@@ -173,7 +185,11 @@ async fn end_of_the_worker_drops_side_tasks_and_keeps_the_key() {
         // Releases are sent in their order, so one of the body would be complete after this one.
         drop(service.locks.lock("later").acquire().await.expect("a free lock"));
         drop(service.locks.lock("later").wait(HANG_TIMEOUT).acquire().await.expect("a release"));
-        for key in ["item:1", "mail"] {
+        // The handler of an extractor stays among the worker's own tasks, so its side tasks end as
+        // they do without a reset.
+        let keys: &[_] =
+            if form.starts_with("extractor") { &["item:1"] } else { &["item:1", "mail"] };
+        for key in keys {
             assert!(service.locks.inspect(key).await.expect("in memory").is_some(), "{form} {key}");
         }
     }

@@ -16,6 +16,8 @@ use tairlock::{
     BackendErrorKind, Client, KeyBuilder, Lock, distributed_lock,
     testing::{Fault, TestStore},
 };
+use tairlock_actix::TairlockMiddleware;
+use tairlock_axum::TairlockLayer;
 use tairlock_tower::{Idempotency, InvalidLockKey, LockKey, LockLayer, PermitKey, RequestHead};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 use tracing::Level;
@@ -59,7 +61,8 @@ fn request(key: &str) -> Request {
 }
 
 async fn assert_axum_answers(store: &TestStore, route: MethodRouter<Client>, status: u16) {
-    let app = Router::new().route("/", route).with_state(store.client());
+    let app = Router::new().route("/", route).layer(TairlockLayer::new(store.client()));
+    let app = app.with_state(store.client());
     for key in KEYS {
         assert_eq!(store.run(app.clone().oneshot(request(key))).await.unwrap().status(), status);
     }
@@ -151,7 +154,8 @@ async fn extractors_log_another_number_of_permits_once() {
     assert_logged(Some("OnAxum"), &[OTHER_NUMBER]);
 
     let route = web::to(async |_: tairlock_actix::Permit<OnActix>| "");
-    assert_actix_fails(|app| _ = app.app_data(store.client()).route("/", route)).await;
+    let route = route.wrap(TairlockMiddleware::new(store.client()));
+    assert_actix_fails(|app| _ = app.route("/", route)).await;
     assert_logged(Some("failing-on-actix"), &[OTHER_NUMBER]);
 }
 
@@ -192,12 +196,15 @@ async fn rejections_that_know_no_lock_are_logged_without_a_name() {
     async fn on_actix(client: web::Data<Client>) -> Result<String, tairlock_actix::LockRejection> {
         Ok(limited(&client, 0).await.map(|()| String::new())?)
     }
-    limit!(WithoutClient, |lock| lock);
+    limit!(WithoutLayer, |lock| lock);
     let (store, _permits) = store_in_use().await;
     assert_axum_answers(&store, post(on_axum), 500).await;
     let client = web::Data::new(store.client());
     assert_actix_fails(|app| _ = app.app_data(client).route("/", web::to(on_actix))).await;
-    let route = web::to(async |_: tairlock_actix::Permit<WithoutClient>| "");
+    let route = web::to(async |_: tairlock_actix::Permit<WithoutLayer>| "");
     assert_actix_fails(|app| _ = app.route("/", route)).await;
-    assert_logged(None, &[OTHER_NUMBER, "cannot have 0 permits", "`Locked` has no client"]);
+    assert_logged(
+        None,
+        &[OTHER_NUMBER, "cannot have 0 permits", "`.wrap(TairlockMiddleware::new(client))`"],
+    );
 }

@@ -127,7 +127,14 @@ impl VirtualClock {
     #[must_use]
     pub fn sleep_until(this: &Arc<Self>, at: Timestamp) -> Sleep {
         let id = this.next_id();
-        Box::pin(VirtualSleep { clock: Arc::clone(this), at, id })
+        Box::pin(VirtualSleep { clock: Arc::clone(this), at, id, is_alarm: false })
+    }
+
+    /// As [`VirtualClock::sleep_until`], for a task that waits for something else.
+    #[must_use]
+    pub fn alarm_at(this: &Arc<Self>, at: Timestamp) -> Sleep {
+        let id = this.next_id();
+        Box::pin(VirtualSleep { clock: Arc::clone(this), at, id, is_alarm: true })
     }
 
     /// Returns the time of the next timer.
@@ -276,13 +283,15 @@ struct VirtualSleep {
     clock: Arc<VirtualClock>,
     at: Timestamp,
     id: u64,
+    is_alarm: bool,
 }
 
 impl Future for VirtualSleep {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let timer = Timer { waker: cx.waker().clone(), is_call: !is_background_thread() };
+        let is_call = !self.is_alarm && !is_background_thread();
+        let timer = Timer { waker: cx.waker().clone(), is_call };
         let (is_over, is_abandoned, _previous) = self.clock.with(|state| {
             let (is_over, is_abandoned) =
                 (state.now >= self.at, state.is_abandoned && timer.is_call);

@@ -1,28 +1,20 @@
 //! The middleware of `docs/guide/handlers.md`, on the paths for which a key function that parsed
 //! the path itself took no lock.
 
-use axum::middleware::{Next, from_fn_with_state};
-use axum::{Router, extract::Request, response::Response, routing::post};
-
-async fn lock_order(
-    order: Locked<Order>,
-    request: Request,
-    next: Next,
-) -> Result<Response, LockRejection> {
-    order.into_lock().run_to_end(async { Ok(next.run(request).await) }).await
-}
+use axum::{Router, middleware::from_extractor, routing::post};
 
 fn routes(client: tairlock::Client) -> Router {
     let orders = Router::new()
         .route("/{id}", post(async || "edited"))
         .route("/{id}/pay", post(async || "paid"))
-        .route_layer(from_fn_with_state(client, lock_order));
-    Router::new().nest("/orders", orders)
+        .route_layer(from_extractor::<Locked<Order>>());
+    Router::new().nest("/orders", orders).layer(TairlockLayer::new(client))
 }
 
 // The page has these from its previous example, or does not need them.
 use futures_util::future::join_all;
-use tairlock_axum::{LockLayer, LockRejection, Locked};
+use hyper::Request;
+use tairlock_axum::{LockLayer, Locked, TairlockLayer};
 use tower::ServiceExt as _;
 
 use super::Order;

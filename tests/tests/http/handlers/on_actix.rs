@@ -11,9 +11,10 @@ use actix_web::{
     get, post,
     web::{self, Data, Json, Path, Query, ReqData},
 };
-use futures_util::StreamExt as _;
 use tairlock::{Client, distributed_lock, optimistic_retry};
-use tairlock_actix::{Idempotency, IdempotencyMiddleware, LockRejection, Locked, Permit};
+use tairlock_actix::{
+    Idempotency, IdempotencyMiddleware, LockRejection, Locked, Permit, TairlockMiddleware,
+};
 
 use super::{
     Account, Order, Page, Printer, Reports, Transfer, check_busy_then_served, check_handlers,
@@ -77,8 +78,8 @@ async fn invoice(printer: Data<Printer>, order: Locked<Order>) -> String {
 }
 
 #[get("/export")]
-async fn export(printer: Data<Printer>, permit: Permit<Reports>) -> HttpResponse {
-    HttpResponse::Ok().streaming(printer.pages().inspect(move |_| _ = permit.lease()))
+async fn export(printer: Data<Printer>, _permit: Permit<Reports>) -> HttpResponse {
+    HttpResponse::Ok().streaming(printer.pages())
 }
 
 fn authenticate(request: ServiceRequest) -> ServiceRequest {
@@ -125,7 +126,8 @@ async fn actix_runs_annotated_handlers() {
     let idempotency = Idempotency::new(locks.clone()).required(true);
     std::thread::spawn(move || {
         let app = move || {
-            let app = App::new().app_data(data.clone()).service(restock);
+            let app = App::new().wrap(TairlockMiddleware::new(Client::clone(&data)));
+            let app = app.app_data(data.clone()).service(restock);
             let app = app.app_data(printer.clone()).service(invoice).service(export);
             let app = app.service(payments(idempotency.clone()));
             let once = IdempotencyMiddleware::new(idempotency.clone());

@@ -11,11 +11,10 @@ use axum::{
     routing::{get, post},
 };
 use axum::{debug_handler, http::HeaderMap};
-use futures_util::StreamExt as _;
 use tairlock::{Client, KeyBuilder, distributed_lock, optimistic_retry, run_once};
 use tairlock_axum::{
     Idempotency, IdempotencyLayer, InvalidLockKey, LockKey, LockRejection, Locked, Permit,
-    RequestHead,
+    RequestHead, TairlockLayer,
     mode::{Read, Write},
 };
 use tokio::{net::TcpListener, task::spawn_blocking};
@@ -107,15 +106,8 @@ async fn restock(
     Ok(stock.to_string())
 }
 
-/// The lock is held until the handler returns.
 async fn weigh(order: Locked<Order>) -> String {
     format!("order {}", order.0)
-}
-
-/// For work that writes: it goes on after a disconnect, and is dropped if the lease is lost.
-async fn weigh_checked(order: Locked<Order>) -> Result<String, LockRejection> {
-    let id = order.0;
-    order.into_lock().run_to_end(async move { Ok(format!("order {id}")) }).await
 }
 
 struct Article(u64);
@@ -160,9 +152,8 @@ async fn invoice(State(printer): State<Printer>, order: Locked<Order>) -> String
     spawn_blocking(print).await.expect("no panic") // on actix: web::block(print)
 }
 
-/// The permit moves into the stream, and lasts until the body is sent, or until `max_hold`.
-async fn export(State(printer): State<Printer>, permit: Permit<Reports>) -> Body {
-    Body::from_stream(printer.pages().inspect(move |_| _ = permit.lease()))
+async fn export(State(printer): State<Printer>, _permit: Permit<Reports>) -> Body {
+    Body::from_stream(printer.pages())
 }
 
 async fn authenticate(mut request: Request) -> Request {
@@ -257,13 +248,13 @@ async fn axum_runs_annotated_handlers() {
         .route("/orders/{id}/settle-below", post(settle_below))
         .route("/orders/{id}/cancel", post(cancel))
         .route("/orders/{id}/weigh", post(weigh))
-        .route("/orders/{id}/weigh-checked", post(weigh_checked))
         .route("/articles/{id}", get(show).post(change))
         .route("/articles/{id}/print", get(print))
         .route("/reports", get(report))
         .route("/transfers", post(transfer))
         .route("/pages", post(publish))
         .route("/stock/{sku}", post(restock))
+        .layer(TairlockLayer::new(locks.clone()))
         .with_state(Shop { locks: locks.clone(), printer: Printer(Arc::clone(&probe)) });
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let addr = listener.local_addr().expect("an address");
@@ -272,7 +263,7 @@ async fn axum_runs_annotated_handlers() {
     check_handlers(addr, &locks).await;
     check_payments(addr).await;
     check_work_beyond_handler(addr, &probe).await;
-    for path in ["/orders/7/settle-below", "/orders/7/weigh", "/orders/7/weigh-checked"] {
+    for path in ["/orders/7/settle-below", "/orders/7/weigh"] {
         assert_eq!(with_timeout(send_post(addr, path, &[], "")).await.body, "order 7");
     }
     let _reader = locks.rw_lock("article:7").read().await.expect("it is free");

@@ -16,12 +16,12 @@ use actix_web::{
 };
 use tairlock::distributed_lock;
 use tairlock_actix::{
-    IdempotencyMiddleware, LockRejection, Locked, Permit,
+    IdempotencyMiddleware, LockRejection, Locked, Permit, TairlockMiddleware,
     idempotency::ExecutionMark,
     mode::{Read, Write},
 };
 
-use super::{LINKS, Service, streamed};
+use super::{LINKS, Service, endless, streamed};
 use crate::{
     fixtures::{Item, ItemNoWait, Page, Probe, Report, Slug, book, book_by_value, debit_and_book},
     rejections,
@@ -43,14 +43,16 @@ pub(super) fn serve(probe: Arc<Probe>) -> Service {
             let global = unscoped.clone().global_scope();
             let guarded = scope("/guarded").wrap(idempotency.clone());
             let guarded = guarded.service(no_wait).service(short_wait).service(delegating);
-            let closure = |state: AppState, _item: Locked<Item>| async move {
+            let closure = |state: AppState, _item: Locked<Item>, _upload: String| async move {
                 state.run_handler().await.to_string()
             };
+            let guarded = guarded.route("/closure/{id}", web::post().to(closure));
+            let export = async |_: Permit<Report>| HttpResponse::Ok().streaming(endless());
             let once = || web::post().to(idempotent);
             let outer = DefaultHeaders::new().add(("x-outer", "1"));
             App::new()
                 .app_data(Data::new(Arc::clone(&probe)))
-                .app_data(Data::new(probe.locks.clone()))
+                .wrap(TairlockMiddleware::new(probe.locks.clone()))
                 .app_data(probe.rejection_handler.clone())
                 .service(attribute)
                 .service(extractor)
@@ -71,6 +73,7 @@ pub(super) fn serve(probe: Arc<Probe>) -> Service {
                 .service(resource("/unscoped").wrap(unscoped).route(once()))
                 .service(resource("/global").wrap(global).route(once()))
                 .route("/closure/{id}", web::post().to(closure))
+                .route("/export", web::post().to(export))
                 .service(two_locks)
                 .service(guarded)
                 .service(scope("/nested").wrap(idempotency).route("/once", once()))

@@ -12,13 +12,13 @@ use axum::{
 };
 use tairlock::{Client, KeyBuilder, distributed_lock};
 use tairlock_axum::{
-    IdempotencyLayer, LockLayer, LockRejection, Locked, Permit, Problem,
+    IdempotencyLayer, LockLayer, LockRejection, Locked, Permit, Problem, TairlockLayer,
     idempotency::ExecutionMark,
     mode::{Read, Write},
 };
 use tokio::net::TcpListener;
 
-use super::{LINKS, Service, streamed};
+use super::{LINKS, Service, endless, streamed};
 use crate::{
     fixtures::{Item, ItemNoWait, Page, Probe, Report, Slug, book, book_by_value, debit_and_book},
     rejections,
@@ -54,16 +54,17 @@ pub(super) async fn serve(probe: Arc<Probe>) -> Service {
     let limited = LockLayer::for_key::<Report>(probe.locks.clone()).permits(Report::PERMITS);
     let item = LockLayer::new(probe.locks.clone(), |_: &Parts| Some("item:1"));
     let item = item.options(|lock| lock.wait(Duration::ZERO));
+    let closure = |State(state): State<AppState>, _item: Locked<Item>, _upload: String| async move {
+        state.0.run_handler().await;
+    };
     let guarded = Router::new()
+        .route("/closure/{id}", post(closure))
         .route("/short-wait/{id}", post(short_wait))
         .route("/no-wait/{id}", post(no_wait))
         .route("/layered/{id}", post(layered).layer(item.clone()))
         .route("/delegating/{id}", post(delegating))
         .layer(idempotency.clone());
     let global = unscoped.clone().global_scope();
-    let closure = async |State(state): State<AppState>, _item: Locked<Item>| {
-        state.0.run_handler().await;
-    };
     let nested = Router::new().route("/once", post(idempotent)).layer(idempotency.clone());
     let app = Router::new()
         .route("/attribute/{id}", post(attribute))
@@ -80,6 +81,11 @@ pub(super) async fn serve(probe: Arc<Probe>) -> Service {
         .route("/layered-page/{id}", get(unlocked).layer(reading))
         .route("/layered-page/{id}", post(unlocked).layer(writing))
         .route("/report", post(report))
+        .route("/export", post(async |_: Permit<Report>| Body::from_stream(endless())))
+        .route(
+            "/layered-export",
+            post(async || Body::from_stream(endless())).layer(limited.clone()),
+        )
         .route("/attribute-report", post(attribute_report))
         .route("/layered-report", post(unlocked).layer(limited))
         .route("/queued/{id}", post(queued))
@@ -96,6 +102,7 @@ pub(super) async fn serve(probe: Arc<Probe>) -> Service {
         .route("/two/{id}", post(two_locks))
         .nest("/guarded", guarded)
         .nest("/nested", nested)
+        .layer(TairlockLayer::new(probe.locks.clone()))
         .layer(Extension(probe.rejection_handler.clone()))
         .with_state(AppState(probe));
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");

@@ -9,14 +9,14 @@ use axum::{
     body::Body,
     extract::{Path, Request, State},
     http::StatusCode,
-    middleware::{Next, from_fn, from_fn_with_state},
+    middleware::{Next, from_extractor, from_fn},
     response::{IntoResponse as _, Response, Result},
     routing::{MethodRouter, post},
 };
 use tairlock::{Client, KeyBuilder, Lock, distributed_lock, run_once, testing::with_default};
 use tairlock_axum::{
     Idempotency, IdempotencyLayer, InvalidLockKey, LockKey, LockLayer, LockRejection, Locked,
-    RequestHead, RequestOutcome, idempotency::ExecutionMark,
+    RequestHead, RequestOutcome, TairlockLayer, idempotency::ExecutionMark,
 };
 use tower::ServiceExt as _;
 
@@ -90,20 +90,12 @@ impl LockKey for Order {
     }
 }
 
-async fn lock_order(
-    order: Locked<Order>,
-    request: Request,
-    next: Next,
-) -> Result<Response, LockRejection> {
-    order.into_lock().run_to_end(async { Ok(next.run(request).await) }).await
-}
-
 #[test]
 fn extractor_in_a_middleware_meets_the_ordinary_events() {
     meet_events_with_holders(1, |client| {
-        route(&client, post(write)).route_layer(from_fn_with_state(client, lock_order))
+        let routes = route(&client, post(write)).route_layer(from_extractor::<Locked<Order>>());
+        routes.layer(TairlockLayer::new(client))
     });
-    assert_printed(HANDLERS, &["lock_order"]);
 }
 
 #[test]

@@ -1,0 +1,107 @@
+//! [`HeldLocks`]: the locks of a request, and the rules that end its work.
+
+use std::{
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use tairlock::{
+    __private::{WatchedGuard, release_checked, stall_limit},
+    Error, Lock, LockGuard,
+};
+
+/// The time after which a handler without a response, or a stream without a chunk, has stalled.
+///
+/// A client that stops sending or reading would otherwise hold the lock for as long as its
+/// connection lives.
+const STALLED_AFTER: Duration = Duration::from_secs(5 * 60);
+
+/// A lock of a request. It is released when the last of its clones ends.
+#[derive(Clone, Debug)]
+pub(crate) struct SharedGuard {
+    pub(crate) guard: Arc<LockGuard>,
+    stall_limit: Option<Duration>,
+}
+
+impl SharedGuard {
+    pub(crate) async fn acquire(lock: &Lock) -> Result<Self, Error> {
+        let guard = Arc::new(Box::pin(lock.acquire()).await?);
+        Ok(Self { guard, stall_limit: stall_limit(lock, STALLED_AFTER) })
+    }
+}
+
+/// The locks of a request, in the order of their acquisition.
+#[derive(Debug, Default)]
+pub struct HeldLocks(Vec<WatchedGuard>);
+
+impl HeldLocks {
+    pub(crate) fn of(lock: SharedGuard) -> Self {
+        let mut locks = Self::default();
+        locks.push(lock);
+        locks
+    }
+
+    pub(crate) fn push(&mut self, lock: SharedGuard) {
+        self.0.push(WatchedGuard::new(lock.guard, lock.stall_limit));
+    }
+
+    pub(crate) fn remove(&mut self, lock: &SharedGuard) {
+        self.0.retain(|watched| !Arc::ptr_eq(watched.guard(), &lock.guard));
+    }
+
+    /// Returns whether the request holds no lock.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the scope in which a nested acquire of these locks does not wait for itself.
+    pub(crate) fn enter(&self) -> impl Drop + use<> {
+        WatchedGuard::enter(&self.0)
+    }
+
+    /// Returns the error of a lease that has ended, if there is one.
+    #[must_use]
+    pub fn loss(&self) -> Option<Error> {
+        self.0.iter().find_map(WatchedGuard::loss)
+    }
+
+    /// Returns the reason to drop the work now, or wakes the task when there is one.
+    pub(crate) fn reason_to_end(
+        &mut self,
+        ends_on_loss: bool,
+        cx: &mut Context<'_>,
+    ) -> Option<Error> {
+        let error = self.0.iter_mut().find_map(|watched| {
+            if ends_on_loss && let Poll::Ready(error) = watched.poll_lost(cx) {
+                return Some(error);
+            }
+            if let Poll::Ready(error) = watched.poll_stalled(cx) { Some(error) } else { None }
+        })?;
+        self.0.iter().for_each(WatchedGuard::linger);
+        Some(error)
+    }
+
+    pub(crate) fn on_progress(&mut self) {
+        self.0.iter_mut().for_each(WatchedGuard::on_progress);
+    }
+
+    /// Releases the locks, and waits until they are free. A lock that other work still has, such as
+    /// a blocking task or an idempotent request behind a timeout, is left to that work.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] if a lease had ended before.
+    pub async fn release(mut self) -> Result<(), Error> {
+        while let Some(watched) = self.0.pop() {
+            let loss = watched.loss();
+            let guard = Arc::clone(watched.guard());
+            drop(watched);
+            match Arc::into_inner(guard) {
+                Some(guard) => release_checked(guard).await?,
+                None => loss.map_or(Ok(()), Err)?,
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,148 @@
+//! [`LockOwner`]: runs the handler of a request, and keeps the request's locks meanwhile.
+
+use std::{
+    future::poll_fn,
+    mem,
+    pin::pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::{Poll, Waker},
+    thread::{self, ThreadId},
+};
+
+use tairlock::{__private::DropCause, Error};
+use tokio::sync::oneshot;
+
+use crate::{
+    held_locks::{HeldLocks, SharedGuard},
+    rejection_handler::RejectionHandler,
+};
+
+/// The owner of a request's locks. Extractors get a clone, and pass their locks to it.
+#[derive(Clone, Debug, Default)]
+pub struct LockOwner(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    locks: HeldLocks,
+    /// The extractors that wait until the handler is sure to finish under their locks.
+    waiting: Vec<oneshot::Sender<()>>,
+    waker: Option<Waker>,
+    /// The thread that is polling the handler.
+    thread: Option<ThreadId>,
+    /// Whether the handler must not be dropped, or cannot be.
+    is_uncancellable: bool,
+    is_over: bool,
+    rejection_handler: RejectionHandler,
+}
+
+impl LockOwner {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the owner of `lock`. Unless `may_cancel`, neither a loss nor a stall ends its work.
+    pub(crate) fn of(lock: SharedGuard, may_cancel: bool) -> Result<Self, Error> {
+        let owner = Self::default();
+        owner.state().push(lock, may_cancel)?;
+        Ok(owner)
+    }
+
+    /// Takes the lock of an extractor.
+    ///
+    /// # Errors
+    /// [`Error::Closed`] if the request was dropped before its first lock. Its handler, which another
+    /// task still polls, must not start: nobody would keep the lock for it.
+    pub(crate) async fn adopt(
+        &self,
+        lock: SharedGuard,
+        handler: RejectionHandler,
+    ) -> Result<(), Error> {
+        let (adopt, adopted) = oneshot::channel();
+        let waker = {
+            let mut state = self.state();
+            if state.is_over {
+                return Err(Error::Closed);
+            }
+            // The idempotency layer runs its handler in a task of its own. If the owner gave that
+            // work up, it would go on without the lock.
+            let may_cancel = state.thread == Some(thread::current().id());
+            state.push(lock, may_cancel)?;
+            state.waiting.push(adopt);
+            state.rejection_handler = handler;
+            state.waker.take()
+        };
+        waker.into_iter().for_each(Waker::wake);
+        adopted.await.map_err(|_| Error::Closed)
+    }
+
+    pub(crate) fn give_up(&self, lock: &SharedGuard) {
+        self.state().locks.remove(lock);
+    }
+
+    /// Returns how the extractors respond to a rejection.
+    #[must_use]
+    pub fn rejection_handler(&self) -> RejectionHandler {
+        self.state().rejection_handler.clone()
+    }
+
+    /// Runs `work` under the locks that the request has or gets, and returns them with its output.
+    ///
+    /// After a call of `on_lock`, the caller must poll the future to its end, even after a hang-up.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] if `work` was dropped, because a lease was lost or `work` had stalled.
+    pub async fn run<F: Future>(
+        &self,
+        on_lock: impl Fn(),
+        work: F,
+    ) -> Result<(F::Output, HeldLocks), Error> {
+        let _running = Running(self);
+        let mut work = pin!(Some(work));
+        let output = poll_fn(move |cx| {
+            let mut state = self.state();
+            state.waker = Some(cx.waker().clone());
+            state.thread = Some(thread::current().id());
+            for extractor in mem::take(&mut state.waiting) {
+                on_lock();
+                _ = extractor.send(());
+            }
+            // The scope comes before the check, or `close` could release a key between the check
+            // and the poll.
+            let _scope = state.locks.enter();
+            let end =
+                if state.is_uncancellable { None } else { state.locks.reason_to_end(true, cx) };
+            drop(state);
+            if let Some(error) = end {
+                DropCause::LostLease.during(|| work.set(None));
+                return Poll::Ready(Err(error));
+            }
+            let polled = work.as_mut().as_pin_mut().map_or(Poll::Pending, |work| work.poll(cx));
+            self.state().thread = None;
+            polled.map(Ok)
+        })
+        .await?;
+        Ok((output, mem::take(&mut self.state().locks)))
+    }
+}
+
+impl State {
+    fn push(&mut self, lock: SharedGuard, may_cancel: bool) -> Result<(), Error> {
+        if !may_cancel {
+            lock.guard.lease().keep_key()?;
+            self.is_uncancellable = true;
+        }
+        self.locks.push(lock);
+        Ok(())
+    }
+}
+
+/// Tells the extractors when nobody polls the request any more.
+struct Running<'a>(&'a LockOwner);
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        let mut state = self.0.state();
+        state.is_over = true;
+        state.waiting.clear();
+    }
+}
