@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tairlock::{Client, distributed_lock};
 
-#[distributed_lock(key = "order:{order_id}", on_cancel = finish)]
+#[distributed_lock(key = "order:{order_id}")]
 async fn settle(order_id: u64, clerk: &'static str) -> Result<(), tairlock::Error> {
     println!("{clerk} begins with order {order_id}");
     tokio::time::sleep(Duration::from_millis(100)).await;

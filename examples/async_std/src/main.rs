@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_std::task;
 use tairlock::{Client, Error, distributed_lock};
 
-#[distributed_lock(key = "order:{order_id}", on_cancel = finish)]
+#[distributed_lock(key = "order:{order_id}")]
 async fn settle(order_id: u64, clerk: &'static str) -> Result<(), Error> {
     println!("{clerk} begins with order {order_id}");
     task::sleep(Duration::from_millis(100)).await;

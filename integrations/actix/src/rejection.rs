@@ -15,7 +15,7 @@ use tairlock_tower::{Rejection, RejectionHandler, RequestOutcome};
 /// use tairlock_actix::LockRejection;
 ///
 /// #[post("/orders/{id}/settle")]
-/// #[distributed_lock(key = "lock:order:{id}", on_cancel = finish)]
+/// #[distributed_lock(key = "lock:order:{id}")]
 /// async fn settle(id: web::Path<u64>) -> Result<String, LockRejection> {
 ///     Ok(format!("order {id} is settled"))
 /// }

@@ -16,7 +16,7 @@ use tairlock_tower::{Rejection, RejectionHandler};
 /// use tairlock::distributed_lock;
 /// use tairlock_axum::LockRejection;
 ///
-/// #[distributed_lock(key = "lock:order:{id}", on_cancel = finish)]
+/// #[distributed_lock(key = "lock:order:{id}")]
 /// async fn settle(Path(id): Path<u64>) -> Result<String, LockRejection> {
 ///     Ok(format!("order {id} is settled"))
 /// }

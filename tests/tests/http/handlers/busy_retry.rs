@@ -15,7 +15,7 @@ use tairlock::{Client, distributed_lock};
 use tairlock_actix::LockRejection;
 
 #[post("/orders/{id}")]
-#[distributed_lock(key = "lock:order:{id}", using = client, on_cancel = finish)]
+#[distributed_lock(key = "lock:order:{id}", using = client)]
 async fn edit(client: Data<Client>, id: Path<u64>) -> Result<Json<u64>, LockRejection> {
     check_address(*id).await;
     queue_mail(*id);

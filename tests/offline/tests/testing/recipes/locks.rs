@@ -27,7 +27,7 @@ fn meet_events_with_holders(holders: usize, call: impl AsyncFn(u64) -> anyhow::R
     });
 }
 
-#[tairlock::distributed_lock(key = "lock:order:{id}", wait = "10s", on_cancel = finish)]
+#[tairlock::distributed_lock(key = "lock:order:{id}", wait = "10s")]
 async fn edit_order(id: u64, job: u64) -> anyhow::Result<()> {
     outside::send(job).await
 }
@@ -92,7 +92,7 @@ fn rate_limit_by_permits_meets_the_ordinary_events() {
     });
 }
 
-#[tairlock::distributed_lock(key = "lock:cleanup", on_busy = skip, max_hold = "10m", on_cancel = finish)]
+#[tairlock::distributed_lock(key = "lock:cleanup", on_busy = skip, max_hold = "10m")]
 async fn delete_old_carts(carts: Arc<Mutex<Vec<u64>>>) -> anyhow::Result<()> {
     let delete = async move { carts.lock().unwrap().drain(..).for_each(outside::record) };
     outside::connect().await?.request(delete).await

@@ -59,7 +59,7 @@ fn meet_events_with_holders(holders: usize, routes: fn(Client) -> Router) {
     });
 }
 
-#[distributed_lock(key = "lock:order:{id}", using = client, on_cancel = finish)]
+#[distributed_lock(key = "lock:order:{id}", using = client)]
 async fn edit(
     State(client): State<Client>,
     Path(id): Path<u64>,
