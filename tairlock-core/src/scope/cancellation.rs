@@ -1,8 +1,6 @@
-//! The drop of a body that has not ended: who has caused it, and the warning if its caller has.
+//! The drop of a body that has not ended, and who has caused it.
 
-use std::{cell::Cell, panic::Location};
-
-use crate::{process::Seen, telemetry::misuse::log_dropped_body};
+use std::cell::Cell;
 
 thread_local! {
     static CAUSE: Cell<DropCause> = const { Cell::new(DropCause::Caller) };
@@ -36,56 +34,5 @@ impl DropCause {
         }
         let _restore = Restore(CAUSE.replace(self));
         drop_body()
-    }
-}
-
-/// The one warning of a function whose author has not chosen an `on_cancel`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct CancelWarning {
-    name: &'static str,
-    location: &'static Location<'static>,
-}
-
-impl CancelWarning {
-    /// Returns the warning of the function `name` at the caller's place in the source.
-    #[must_use]
-    #[track_caller]
-    pub const fn new(name: &'static str) -> Self {
-        Self { name, location: Location::caller() }
-    }
-
-    fn log_once(self) {
-        static LOGGED: Seen<CancelWarning> = Seen::new();
-        if LOGGED.insert(self) {
-            log_dropped_body(self.name, self.location);
-        }
-    }
-}
-
-/// Logs a [`CancelWarning`] if the caller drops it while the body waits at an await.
-#[derive(Debug, Default)]
-pub struct CancelWatch(Option<CancelWarning>);
-
-impl CancelWatch {
-    /// Call it before each poll of the body, which may end or panic.
-    pub const fn disarm(&mut self) {
-        self.0 = None;
-    }
-
-    /// Call it when the body is pending.
-    pub const fn arm(&mut self, warning: Option<CancelWarning>) {
-        self.0 = warning;
-    }
-}
-
-impl Drop for CancelWatch {
-    fn drop(&mut self) {
-        // If a subscriber panicked during a panic, the process would abort.
-        if let Some(warning) = self.0
-            && DropCause::current() == DropCause::Caller
-            && !std::thread::panicking()
-        {
-            warning.log_once();
-        }
     }
 }

@@ -1,7 +1,5 @@
 //! What is logged and counted when a caller is dropped.
 
-use std::future::pending;
-
 use futures_util::future::poll_immediate;
 use redis::Commands as _;
 use tairlock::{Client, Error, distributed_lock, testing::TestStore};
@@ -13,16 +11,6 @@ use crate::{recorder, scrape::count, server};
 fn store() -> TestStore {
     recorder::listen();
     TestStore::new()
-}
-
-fn warnings(name: &str) -> usize {
-    let is_it = |event: &&recorder::Recorded| {
-        event.level == tracing::Level::WARN
-            && event.fields.get("name").is_some_and(|it| it == name)
-            && event.fields["message"].starts_with("a caller dropped a body")
-            && event.fields["location"].starts_with(file!())
-    };
-    recorder::store().events.iter().filter(is_it).count()
 }
 
 /// Polls `call` until it waits for something other than the in-memory store, and drops it.
