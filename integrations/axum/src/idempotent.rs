@@ -2,7 +2,10 @@
 
 use axum::body::Body;
 use http::request::Parts;
-use tairlock_tower::{Idempotency, IdempotencyService};
+use tairlock_tower::{
+    Idempotency, IdempotencyService,
+    idempotency::{HasScope, Scoped, Unscoped},
+};
 use tower_layer::Layer;
 
 use crate::request::original_uri;
@@ -26,40 +29,56 @@ use crate::request::original_uri;
 /// ```
 #[derive(Clone, Debug)]
 #[must_use]
-pub struct IdempotencyLayer(tairlock_tower::IdempotencyLayer);
+pub struct IdempotencyLayer<C = Scoped>(tairlock_tower::IdempotencyLayer<C>);
 
-impl IdempotencyLayer {
-    /// Creates a layer without a scope: all clients share their keys.
+impl IdempotencyLayer<Unscoped> {
+    /// Creates a layer, which needs a [`scope`](Self::scope), the
+    /// [`global_scope`](Self::global_scope) or
+    /// [`compare_authorization`](Self::compare_authorization). It does not compile without one:
     ///
-    /// A repetition with another `Authorization` than the first request is rejected with 422 `other-authorization`,
-    /// also if its token was only refreshed. Cookies and other credentials are not compared. So choose a
-    /// [`scope`](Self::scope), or the [`global_scope`](Self::global_scope).
+    /// ```compile_fail,E0277
+    /// # use tairlock_axum::{Idempotency, IdempotencyLayer};
+    /// # let idempotency = Idempotency::new(tairlock::Client::in_memory());
+    /// axum::Router::<()>::new().layer(IdempotencyLayer::new(idempotency));
+    /// ```
     pub fn new(idempotency: Idempotency) -> Self {
         let layer = tairlock_tower::IdempotencyLayer::new(idempotency);
         Self(layer.with_uri(original_uri).request_body(Body::new))
     }
+}
 
-    /// Sets the scope of a request's key: an account or a tenant. Keys of different scopes are independent.
+impl<C> IdempotencyLayer<C> {
+    /// Sets the scope of a request's key: the account or the tenant that the service has
+    /// authenticated. Keys of different scopes are independent.
     ///
-    /// **A service with several customers sets this**, from what it has authenticated. The scope must be the same when
-    /// a client repeats its request, so a token that is refreshed is not a valid scope.
-    /// `Authorization` is then not compared.
+    /// The scope must be the same when a client repeats its request, so a token that is refreshed
+    /// is not a valid scope.
     ///
-    /// A request with a key and no scope (`None`) is rejected with 403 `idempotency-scope-missing`. So put the layer
-    /// that authenticates outside of this one.
-    pub fn scope(self, scope: impl Fn(&Parts) -> Option<String> + Send + Sync + 'static) -> Self {
-        Self(self.0.scope(scope))
+    /// A request with a key whose scope is `None` or empty is rejected with 403
+    /// `idempotency-scope-missing`. So put the layer that authenticates outside of this one.
+    pub fn scope(
+        self,
+        scope: impl Fn(&Parts) -> Option<String> + Send + Sync + 'static,
+    ) -> IdempotencyLayer {
+        IdempotencyLayer(self.0.scope(scope))
     }
 
     /// Chooses one scope for all clients, for a service whose callers may see each other's responses.
+    pub fn global_scope(self) -> IdempotencyLayer {
+        IdempotencyLayer(self.0.global_scope())
+    }
+
+    /// As [`global_scope`](Self::global_scope), with the same keys of records, but a repetition
+    /// with another `Authorization` header is rejected with 422 `other-authorization`.
     ///
-    /// The records have the same keys as without a scope, and `Authorization` is not compared.
-    pub fn global_scope(self) -> Self {
-        Self(self.0.global_scope())
+    /// That includes a token that was only refreshed. **Callers that differ only in a cookie, an
+    /// API key or the host still get each other's responses.**
+    pub fn compare_authorization(self) -> IdempotencyLayer {
+        IdempotencyLayer(self.0.compare_authorization())
     }
 }
 
-impl<S> Layer<S> for IdempotencyLayer {
+impl<S, C: HasScope> Layer<S> for IdempotencyLayer<C> {
     type Service = IdempotencyService<S>;
 
     fn layer(&self, inner: S) -> IdempotencyService<S> {

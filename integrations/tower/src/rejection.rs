@@ -31,8 +31,8 @@ pub enum Rejection {
     IdempotencyKeyInvalid(&'static str),
     /// The request has an `Idempotency-Key`, and no scope that it belongs to.
     #[error(
-        "the Idempotency-Key has no scope: the request is not authenticated, or not yet; put the layer that \
-         authenticates outside of the idempotency layer"
+        "the Idempotency-Key has no scope, or an empty one: the request is not authenticated, or \
+         not yet; put the layer that authenticates outside of the idempotency layer"
     )]
     IdempotencyScopeMissing,
     /// The `Idempotency-Key` was used for a different request.
@@ -41,7 +41,7 @@ pub enum Rejection {
         /// The record's key.
         key: String,
     },
-    /// The first request with this `Idempotency-Key` had another `Authorization`, and the service has chosen no scope.
+    /// The first request with this `Idempotency-Key` had another `Authorization`, which the layer compares.
     #[error(
         "the first request of {key} had another Authorization: if its token was only refreshed, set a `scope` on the \
          idempotency layer"

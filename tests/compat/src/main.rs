@@ -281,6 +281,16 @@ async fn section(
     Ok(())
 }
 
+/// The name that 0.1.15 lacks for its default. A layer that has the method uses its own.
+#[allow(dead_code)]
+trait CompareAuthorization: Sized {
+    fn compare_authorization(self) -> Self {
+        self
+    }
+}
+
+impl CompareAuthorization for IdempotencyLayer {}
+
 /// Sends an idempotent request whose handler answers with `payer`, and returns the response.
 async fn pay(
     client: Client,
@@ -289,10 +299,11 @@ async fn pay(
     payer: &str,
     scope: Option<&str>,
 ) -> Result<String> {
-    let mut layer = IdempotencyLayer::new(Idempotency::new(client).ttl(LONG));
-    if let Some(scope) = scope.map(str::to_owned) {
-        layer = layer.scope(move |_| Some(scope.clone()));
-    }
+    let layer = IdempotencyLayer::new(Idempotency::new(client).ttl(LONG));
+    let layer = match scope.map(str::to_owned) {
+        Some(scope) => layer.scope(move |_| Some(scope.clone())),
+        None => layer.compare_authorization(),
+    };
     let receipt = Bytes::from(format!("paid by {payer}"));
     let service = layer.layer(service_fn(move |_: Request<Full<Bytes>>| {
         std::future::ready(Ok::<_, Infallible>(Response::new(Full::new(receipt.clone()))))

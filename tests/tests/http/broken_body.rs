@@ -23,7 +23,7 @@ async fn actix_does_not_repeat_the_work() {
     let idempotency = Idempotency::new(Client::in_memory());
     let app = App::new()
         .default_service(web::to(async || HttpResponse::Ok().streaming(pay(&PAYMENTS))))
-        .wrap(tairlock_actix::IdempotencyMiddleware::new(idempotency));
+        .wrap(tairlock_actix::IdempotencyMiddleware::new(idempotency).global_scope());
     let app = test::init_service(app).await;
     for _ in 0..2 {
         let request = test::TestRequest::post().insert_header(("idempotency-key", "k"));
@@ -38,9 +38,9 @@ async fn axum_does_not_repeat_the_work() {
     use tower::ServiceExt as _;
 
     static PAYMENTS: AtomicU32 = AtomicU32::new(0);
-    let app = Router::new()
-        .fallback(async || Body::from_stream(pay(&PAYMENTS)))
-        .layer(tairlock_axum::IdempotencyLayer::new(Idempotency::new(Client::in_memory())));
+    let app = Router::new().fallback(async || Body::from_stream(pay(&PAYMENTS))).layer(
+        tairlock_axum::IdempotencyLayer::new(Idempotency::new(Client::in_memory())).global_scope(),
+    );
     for _ in 0..2 {
         let request = Request::post("/").header("idempotency-key", "k").body(Body::empty());
         assert!(!app.clone().oneshot(request.unwrap()).await.unwrap().status().is_success());

@@ -131,7 +131,7 @@ async fn endless_stream_is_sent_and_holds_nothing() {
         assert_eq!(frame.expect("no error").into_data().expect("data"), "event", "{framework:?}");
         assert_eq!(send(&service, "/once", "endless").await.kind_or_body(), "not-kept");
         with_timeout(probe.idempotency.close()).await;
-        assert!(probe.is_unlocked("idempotency:%_:a:lock").await);
+        assert!(probe.is_unlocked("idempotency:guest:a:lock").await);
         assert_eq!(probe.starts(), 1);
     }
 }
@@ -146,7 +146,8 @@ async fn slow_body_is_stored_if_it_has_a_length_or_ends_within_the_stream_wait()
             if has_length { body } else { Body::from_stream(body.into_data_stream()) }
         };
         let idempotency = Idempotency::new(Client::in_memory());
-        let layer = IdempotencyLayer::new(idempotency.stream_wait(Duration::from_secs(wait)));
+        let layer = IdempotencyLayer::new(idempotency.stream_wait(Duration::from_secs(wait)))
+            .global_scope();
         let app = Router::new().fallback(respond).layer(layer);
         for status in [200, again] {
             let response = app.clone().oneshot(request("POST", "/", &KEY, "")).await.unwrap();
@@ -172,7 +173,7 @@ async fn grpc_status_states_the_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_authorization_is_refused_without_a_scope() {
+async fn other_authorization_is_refused_where_it_is_compared() {
     let refused = concat!(
         r#"{"type":"https://github.com/tairlock/tairlock/blob/main/docs/guide/handlers.md#other-authorization","#,
         r#""title":"The Idempotency-Key was used with another Authorization.","status":422}"#

@@ -120,7 +120,7 @@ impl Shop {
         };
         use tower::{Layer as _, ServiceExt as _, service_fn};
 
-        let layer = tairlock_axum::IdempotencyLayer::new(self.idempotency.clone());
+        let layer = tairlock_axum::IdempotencyLayer::new(self.idempotency.clone()).global_scope();
         let service = layer.layer(service_fn(move |_: Request<Body>| {
             let handled = Arc::clone(&self).handle(trouble);
             async move {
@@ -141,7 +141,8 @@ impl Shop {
             test::{TestRequest, init_service, try_call_service},
         };
 
-        let middleware = tairlock_actix::IdempotencyMiddleware::new(self.idempotency.clone());
+        let middleware =
+            tairlock_actix::IdempotencyMiddleware::new(self.idempotency.clone()).global_scope();
         let app = App::new().wrap_fn(move |request, _| {
             let handled = Arc::clone(&self).handle(trouble);
             async move {

@@ -51,7 +51,7 @@ const ROWS: &[(&str, &str, End, &str)] = &[
 const HEADERS: [(&str, &str); 1] = [("idempotency-key", "a")];
 
 /// The record of a request with the key `a` and without an account.
-const RECORD: &str = "idempotency:%_:a";
+const RECORD: &str = "idempotency:guest:a";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn documented_promises_are_kept() {

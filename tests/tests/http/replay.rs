@@ -283,8 +283,10 @@ async fn keys_of_different_scopes_are_independent() {
             assert_eq!(once_as("ada").await, "thing 1: ok", "{framework:?}");
             assert_eq!(once_as("bob").await, "thing 2: ok", "{framework:?}");
             assert_eq!(once_as("ada").await, "thing 1: ok", "{framework:?}");
-            let unknown = once_as("unknown").await;
-            assert!(unknown.contains("#idempotency-scope-missing"), "{framework:?}: {unknown}");
+            for account in ["unknown", ""] {
+                let refused = once_as(account).await;
+                assert!(refused.contains("#idempotency-scope-missing"), "{framework:?}: {refused}");
+            }
         },
     )
     .await;

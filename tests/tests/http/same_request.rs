@@ -38,10 +38,6 @@ async fn multipart_boundary_does_not_count() {
             assert_eq!(stranger, if path == "/once" { &first } else { "other-authorization" });
             if path == "/once" {
                 assert_eq!(send("/other", "one", "text", "ada").await, "idempotency-key-reused");
-                // Without a scope, the same key would find this record under its former name.
-                let record = probe.locks.versioned_with("idempotency:%_:a", Codec::BYTES);
-                let version = record.read().await.unwrap().expect("a record").version;
-                record.remove(version).await.unwrap();
             }
         }
         assert_eq!(probe.starts(), 2);

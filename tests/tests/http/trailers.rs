@@ -28,7 +28,7 @@ async fn body_and_digest(request: Request) -> String {
 #[tokio::test]
 async fn request_trailers_reach_handler_below_layers() {
     let locks = Client::in_memory();
-    let once = IdempotencyLayer::new(Idempotency::new(locks.clone()));
+    let once = IdempotencyLayer::new(Idempotency::new(locks.clone())).global_scope();
     let lock = LockLayer::new(locks, |_: &Parts| Some("a"));
     let app: Router = Router::new()
         .route("/once", post(body_and_digest).layer(once))
@@ -54,7 +54,7 @@ async fn grpc_error_in_trailers_is_not_replayed() {
             let frames = [Frame::data(Bytes::from("message"))].into_iter().chain(trailers);
             Body::new(StreamBody::new(stream::iter(frames.map(Ok::<_, Infallible>))))
         };
-        let once = IdempotencyLayer::new(Idempotency::new(Client::in_memory()));
+        let once = IdempotencyLayer::new(Idempotency::new(Client::in_memory())).global_scope();
         let app: Router = Router::new().route("/", post(respond).layer(once));
         for status in [200, second] {
             let request = Request::post("/").header("idempotency-key", "a").body(Body::empty());

@@ -114,12 +114,12 @@ fn request_whose_runtime_ends_gets_503_and_stays_unfinished() {
         };
         let call = async {
             if framework == Framework::Axum {
-                let layer = tairlock_axum::IdempotencyLayer::new(idempotency);
+                let layer = tairlock_axum::IdempotencyLayer::new(idempotency).global_scope();
                 let request = Request::post("/").header("idempotency-key", "k").body(Body::empty());
                 let app = Router::new().fallback(handler).layer(layer);
                 return app.oneshot(request.unwrap()).await.unwrap().status().as_u16();
             }
-            let middleware = tairlock_actix::IdempotencyMiddleware::new(idempotency);
+            let middleware = tairlock_actix::IdempotencyMiddleware::new(idempotency).global_scope();
             let app = App::new().default_service(web::to(handler)).wrap(middleware);
             let request = TestRequest::post().insert_header(("idempotency-key", "k")).to_request();
             let failed = try_call_service(&init_service(app).await, request).await;

@@ -17,7 +17,8 @@ async fn stored_redirect_is_replayed_and_logged_unless_it_states_its_outcome() {
     recorder::listen();
     let status = async |Path(status): Path<u16>| StatusCode::from_u16(status).expect("a status");
     let stated = async || (StatusCode::TEMPORARY_REDIRECT, Extension(RequestOutcome::Completed));
-    let layer = IdempotencyLayer::new(Idempotency::new(tairlock::Client::in_memory()));
+    let layer =
+        IdempotencyLayer::new(Idempotency::new(tairlock::Client::in_memory())).global_scope();
     let app = Router::new().route("/{status}", post(status)).route("/stated", post(stated));
     let app = app.layer(layer);
     for path in ["/303", "/307", "/308", "/stated"] {

@@ -168,7 +168,8 @@ async fn idempotent_requests_log_their_server_errors_once() {
         HttpResponse::Ok().streaming(stream::iter([Err::<Bytes, _>(io::Error::other("broken"))]))
     };
     let on_actix = async || {
-        let middleware = tairlock_actix::IdempotencyMiddleware::new(idempotency.clone());
+        let middleware =
+            tairlock_actix::IdempotencyMiddleware::new(idempotency.clone()).global_scope();
         assert_actix_fails(|app| _ = app.service(web::resource("/").to(broken).wrap(middleware)))
             .await;
     };
@@ -176,7 +177,7 @@ async fn idempotent_requests_log_their_server_errors_once() {
     store.run(on_actix()).await;
     store.heal();
     store.inject(Fault::refused(BackendErrorKind::WrongType).always());
-    let layer = tairlock_axum::IdempotencyLayer::new(idempotency.clone());
+    let layer = tairlock_axum::IdempotencyLayer::new(idempotency.clone()).global_scope();
     assert_axum_answers(&store, post(async || ()).layer(layer), 500).await;
     store.heal();
     on_actix().await;

@@ -32,7 +32,7 @@ impl Fingerprint {
         Self { request: hex(&request), authorization: None, content: None }
     }
 
-    /// Hashes a request with the values of its `Authorization` header, for a service that has chosen no scope.
+    /// Hashes a request with the values of its `Authorization` header.
     ///
     /// A repetition with other values, or without the header, is then rejected.
     #[must_use]
@@ -135,7 +135,8 @@ pub(super) fn hex(bytes: &[u8]) -> String {
 pub enum KeyScope {
     /// The scope of all clients.
     Global,
-    /// The scope that the service has found for the request, for example an account.
+    /// The scope that the service has found for the request, for example an account. An empty one
+    /// counts as missing.
     Account(String),
     /// The service sets scopes, and has found none for the request.
     Missing,
@@ -167,7 +168,7 @@ impl ExecutionMark {
 }
 
 impl Idempotency {
-    /// Hashes a request. Its `Authorization` counts unless the service has chosen a scope.
+    /// Hashes a request. Its `Authorization` counts unless it `has_scope`.
     #[doc(hidden)]
     #[must_use]
     pub fn fingerprint_of(&self, request: &Parts, body: &[u8], has_scope: bool) -> Fingerprint {
@@ -214,8 +215,11 @@ impl Idempotency {
         let key = parse_key(value)?;
         let name = match scope() {
             KeyScope::Global => key_of_record(None, &key),
-            KeyScope::Account(scope) => key_of_record(Some(&scope), &key),
-            KeyScope::Missing => return Err(Rejection::IdempotencyScopeMissing),
+            // All callers whose account has fallen back to the empty text would share that scope.
+            KeyScope::Account(scope) if !scope.is_empty() => key_of_record(Some(&scope), &key),
+            KeyScope::Account(_) | KeyScope::Missing => {
+                return Err(Rejection::IdempotencyScopeMissing);
+            }
         };
         // Under a former key, too, this request would wait for the outer layer that executes it.
         let is_executed = request.extension().is_some_and(|ExecutionMark(outer, _)| {
@@ -347,14 +351,15 @@ mod tests {
     #[test]
     fn scopes_have_different_records() {
         let account = |scope: &str| KeyScope::from(Some(scope.to_owned()));
-        let scopes = [KeyScope::Global, account(""), account("a"), account("a:"), account("a:b")];
+        let scopes = [KeyScope::Global, account("a"), account("a:"), account("a:b")];
         let keys = scopes.map(|scope| record_key(&[b"b"], scope).unwrap().unwrap());
-        assert_eq!(keys[3], "idempotency:a%3A:b");
+        assert_eq!(keys[2], "idempotency:a%3A:b");
         for (index, key) in keys.iter().enumerate() {
             assert!(!keys[..index].contains(key), "{key}");
         }
-        let missing = record_key(&[b"b"], KeyScope::from(None));
-        assert!(matches!(missing, Err(Rejection::IdempotencyScopeMissing)));
+        for scope in [KeyScope::from(None), account("")] {
+            assert!(matches!(record_key(&[b"b"], scope), Err(Rejection::IdempotencyScopeMissing)));
+        }
     }
 
     #[test]

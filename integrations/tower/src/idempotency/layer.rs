@@ -2,7 +2,9 @@
 
 use std::{
     any::Any,
-    fmt, mem,
+    fmt,
+    marker::PhantomData,
+    mem,
     panic::resume_unwind,
     pin::Pin,
     sync::{Arc, Weak},
@@ -28,6 +30,7 @@ use super::{
     outcome::RequestOutcome,
     read_body::{ResponseBody, read_request_body, read_response_body},
     record::StoredResponse,
+    scope::{HasScope, Scoped, Unscoped},
 };
 use crate::{
     body::LockBody, layer_error::LayerError, outer_locks::OuterLocks, rejection::Rejection,
@@ -84,9 +87,11 @@ use crate::{
 /// ```
 #[derive(Clone)]
 #[must_use]
-pub struct IdempotencyLayer {
+pub struct IdempotencyLayer<C = Scoped> {
     idempotency: Idempotency,
+    /// `None` stands for the global scope in which `Authorization` is compared.
     scope: Option<Arc<ScopeFn>>,
+    choice: PhantomData<C>,
     uri: fn(&Parts) -> &Uri,
     /// A `fn(LockBody<A>) -> A`, where `A` is the body of the service's requests.
     request_body: Option<Arc<dyn Any + Send + Sync>>,
@@ -94,38 +99,55 @@ pub struct IdempotencyLayer {
 
 type ScopeFn = dyn Fn(&Parts) -> KeyScope + Send + Sync;
 
-impl IdempotencyLayer {
-    /// Creates a layer without a scope: all clients share their keys.
+impl IdempotencyLayer<Unscoped> {
+    /// Creates a layer, which needs a [`scope`](Self::scope), the
+    /// [`global_scope`](Self::global_scope) or
+    /// [`compare_authorization`](Self::compare_authorization). It does not compile without one:
     ///
-    /// A repetition with another `Authorization` than the first request is rejected with 422 `other-authorization`,
-    /// also if its token was only refreshed. Cookies and other credentials are not compared. So choose a
-    /// [`scope`](Self::scope), or the [`global_scope`](Self::global_scope).
+    /// ```compile_fail,E0277
+    /// # use tairlock_tower::{Idempotency, IdempotencyLayer};
+    /// # let idempotency = Idempotency::new(tairlock::Client::in_memory());
+    /// tower::Layer::layer(&IdempotencyLayer::new(idempotency), ());
+    /// ```
     pub fn new(idempotency: Idempotency) -> Self {
-        Self { idempotency, scope: None, uri: |parts| &parts.uri, request_body: None }
+        let uri: fn(&Parts) -> &Uri = |parts| &parts.uri;
+        Self { idempotency, scope: None, choice: PhantomData, uri, request_body: None }
     }
+}
 
-    /// Sets the scope of a request's key: an account or a tenant. Keys of different scopes are independent.
+impl<C> IdempotencyLayer<C> {
+    /// Sets the scope of a request's key: the account or the tenant that the service has
+    /// authenticated. Keys of different scopes are independent.
     ///
-    /// **A service with several customers sets this**, from what it has authenticated. The scope must be the same when
-    /// a client repeats its request, so a token that is refreshed is not a valid scope.
-    /// `Authorization` is then not compared.
+    /// The scope must be the same when a client repeats its request, so a token that is refreshed
+    /// is not a valid scope.
     ///
-    /// A request with a key and no scope (`None`) is rejected with 403 `idempotency-scope-missing`. So put the layer
-    /// that authenticates outside of this one.
+    /// A request with a key whose scope is `None` or empty is rejected with 403
+    /// `idempotency-scope-missing`. So put the layer that authenticates outside of this one.
     pub fn scope(
-        mut self,
+        self,
         scope: impl Fn(&Parts) -> Option<String> + Send + Sync + 'static,
-    ) -> Self {
-        self.scope = Some(Arc::new(move |request| scope(request).into()));
-        self
+    ) -> IdempotencyLayer {
+        self.choose(Some(Arc::new(move |request| scope(request).into())))
     }
 
     /// Chooses one scope for all clients, for a service whose callers may see each other's responses.
+    pub fn global_scope(self) -> IdempotencyLayer {
+        self.choose(Some(Arc::new(|_| KeyScope::Global)))
+    }
+
+    /// As [`global_scope`](Self::global_scope), with the same keys of records, but a repetition
+    /// with another `Authorization` header is rejected with 422 `other-authorization`.
     ///
-    /// The records have the same keys as without a scope, and `Authorization` is not compared.
-    pub fn global_scope(mut self) -> Self {
-        self.scope = Some(Arc::new(|_| KeyScope::Global));
-        self
+    /// That includes a token that was only refreshed. **Callers that differ only in a cookie, an
+    /// API key or the host still get each other's responses.**
+    pub fn compare_authorization(self) -> IdempotencyLayer {
+        self.choose(None)
+    }
+
+    fn choose(self, scope: Option<Arc<ScopeFn>>) -> IdempotencyLayer {
+        let Self { idempotency, uri, request_body, .. } = self;
+        IdempotencyLayer { idempotency, scope, choice: PhantomData, uri, request_body }
     }
 
     /// Sets how the body of a request with trailers is made, as in `.request_body(axum::body::Body::new)`.
@@ -159,11 +181,11 @@ impl IdempotencyLayer {
     }
 }
 
-impl<S> Layer<S> for IdempotencyLayer {
+impl<S, C: HasScope> Layer<S> for IdempotencyLayer<C> {
     type Service = IdempotencyService<S>;
 
     fn layer(&self, inner: S) -> IdempotencyService<S> {
-        IdempotencyService { inner, layer: self.clone() }
+        IdempotencyService { inner, layer: self.clone().choose(self.scope.clone()) }
     }
 }
 
@@ -264,7 +286,7 @@ impl IdempotencyLayer {
     }
 }
 
-impl fmt::Debug for IdempotencyLayer {
+impl<C> fmt::Debug for IdempotencyLayer<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("IdempotencyLayer").field(&self.idempotency).finish()
     }

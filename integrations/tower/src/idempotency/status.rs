@@ -80,7 +80,7 @@ impl RequestRun {
 impl Idempotency {
     /// Returns the state of the request with the `Idempotency-Key` `key`. It takes no lock.
     ///
-    /// `scope` is what the layer's `scope` returns for the request, and `None` if the layer has none or the global one.
+    /// `scope` is what the layer's `scope` returns for the request, and `None` if the layer has no such function.
     ///
     /// ```
     /// use tairlock_tower::idempotency::{Idempotency, RequestStatus, StoredResponse};

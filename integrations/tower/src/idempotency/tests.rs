@@ -31,7 +31,7 @@ async fn time_limit_below_the_layer_leaves_request_incomplete() {
         let count = Arc::clone(&charged);
         let idempotency = Idempotency::new(Client::in_memory()).on_incomplete(on_incomplete);
         let service = ServiceBuilder::new()
-            .layer(IdempotencyLayer::new(idempotency))
+            .layer(IdempotencyLayer::new(idempotency).global_scope())
             .layer(TimeoutLayer::new(Duration::from_millis(10)))
             .service(service_fn(move |_: Request<Body>| {
                 count.fetch_add(1, Ordering::SeqCst);
@@ -47,16 +47,16 @@ async fn time_limit_below_the_layer_leaves_request_incomplete() {
 #[tokio::test]
 async fn trailers_are_sent_and_replayed() {
     let idempotency = Idempotency::new(Client::in_memory());
-    let service = ServiceBuilder::new().layer(IdempotencyLayer::new(idempotency)).service(
-        service_fn(async |_: Request<Body>| {
+    let service = ServiceBuilder::new()
+        .layer(IdempotencyLayer::new(idempotency).global_scope())
+        .service(service_fn(async |_: Request<Body>| {
             let fields = [("grpc-status", "0"), ("link", "a"), ("link", "b")];
             let trailers = HeaderMap::from_iter(fields.map(|(name, value)| {
                 (http::HeaderName::from_static(name), HeaderValue::from_static(value))
             }));
             let body = Body::from("x").with_trailers(ready(Some(Ok(trailers))));
             Ok::<_, Infallible>(Response::new(body))
-        }),
-    );
+        }));
     for _ in 0..2 {
         let response = service.clone().oneshot(pay()).await.unwrap();
         let collected = response.into_body().collect().await.unwrap();
@@ -69,7 +69,7 @@ async fn trailers_are_sent_and_replayed() {
 #[tokio::test]
 async fn layer_that_is_applied_twice_executes_once() {
     let idempotency = Idempotency::new(Client::in_memory());
-    let layer = IdempotencyLayer::new(idempotency);
+    let layer = IdempotencyLayer::new(idempotency).global_scope();
     let service = ServiceBuilder::new().layer(layer.clone()).layer(layer).service(service_fn(
         async |_: Request<Body>| Ok::<_, Infallible>(Response::new(Body::from("paid"))),
     ));

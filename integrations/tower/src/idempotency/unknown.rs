@@ -34,7 +34,7 @@ impl UnknownRequest {
         Self { idempotency, scope, key, listed }
     }
 
-    /// Returns what the layer's `scope` has returned; `None` if it has none, or the global one.
+    /// Returns what the layer's `scope` has returned; `None` if it has no such function.
     #[must_use]
     pub fn scope(&self) -> Option<&str> {
         self.scope.as_deref()

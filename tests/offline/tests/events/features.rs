@@ -110,7 +110,8 @@ pub(crate) async fn request(client: tairlock::Client, body: Body) -> Caller {
             Ok::<_, Infallible>(Response::new(Full::new(Bytes::from("receipt"))))
         }
     });
-    let layer = IdempotencyLayer::new(Idempotency::new(client).wait(Duration::from_secs(20)));
+    let layer = IdempotencyLayer::new(Idempotency::new(client).wait(Duration::from_secs(20)))
+        .global_scope();
     let request = Request::post("/pay").header("idempotency-key", "job").body(Full::default());
     let Ok(response) = layer.layer(handler).oneshot(request.unwrap()).await;
     let status = response.status().as_u16();

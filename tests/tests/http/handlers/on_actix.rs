@@ -130,7 +130,7 @@ async fn actix_runs_annotated_handlers() {
             let app = app.app_data(data.clone()).service(restock);
             let app = app.app_data(printer.clone()).service(invoice).service(export);
             let app = app.service(payments(idempotency.clone()));
-            let once = IdempotencyMiddleware::new(idempotency.clone());
+            let once = IdempotencyMiddleware::new(idempotency.clone()).global_scope();
             let app = app.service(web::resource("/ship/{id}").post(ship).wrap(once));
             app.service(settle).service(transfer).service(publish)
         };

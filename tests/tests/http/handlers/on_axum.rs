@@ -204,7 +204,7 @@ async fn ship(State(locks): State<Client>, Path(id): Path<u64>) -> axum::respons
 async fn request_that_found_its_lock_busy_is_executed_later() {
     let locks = Client::in_memory();
     let app = Router::new().route("/pay/{id}", post(pay_order)).route("/ship/{id}", post(ship));
-    let app = app.layer(IdempotencyLayer::new(Idempotency::new(locks.clone())));
+    let app = app.layer(IdempotencyLayer::new(Idempotency::new(locks.clone())).global_scope());
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let addr = listener.local_addr().expect("an address");
     tokio::spawn(axum::serve(listener, app.with_state(locks.clone())).into_future());

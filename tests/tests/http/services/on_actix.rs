@@ -35,11 +35,12 @@ pub(super) fn serve(probe: Arc<Probe>) -> Service {
         let app = move || {
             let account = |request: &ServiceRequest| {
                 let account = request.headers().get("x-account");
-                let account = account.map_or(Ok(""), |account| account.to_str()).ok()?;
+                let account = account.map_or(Ok("guest"), |account| account.to_str()).ok()?;
                 Some(account.to_owned()).filter(|account| account != "unknown")
             };
             let idempotency = IdempotencyMiddleware::new(probe.idempotency.clone()).scope(account);
-            let unscoped = IdempotencyMiddleware::new(probe.idempotency.clone());
+            let unscoped =
+                IdempotencyMiddleware::new(probe.idempotency.clone()).compare_authorization();
             let global = unscoped.clone().global_scope();
             let guarded = scope("/guarded").wrap(idempotency.clone());
             let guarded = guarded.service(no_wait).service(short_wait).service(delegating);

@@ -35,11 +35,12 @@ impl FromRef<AppState> for Client {
 
 pub(super) async fn serve(probe: Arc<Probe>) -> Service {
     let account = |parts: &Parts| {
-        let account = parts.headers.get("x-account").map_or(Ok(""), |account| account.to_str());
+        let account =
+            parts.headers.get("x-account").map_or(Ok("guest"), |account| account.to_str());
         Some(account.ok()?.to_owned()).filter(|account| account != "unknown")
     };
     let idempotency = IdempotencyLayer::new(probe.idempotency.clone()).scope(account);
-    let unscoped = IdempotencyLayer::new(probe.idempotency.clone());
+    let unscoped = IdempotencyLayer::new(probe.idempotency.clone()).compare_authorization();
     let by_id = LockLayer::new(probe.locks.clone(), |request: &Parts| {
         let id = request.uri.path().strip_prefix("/layered/")?;
         Some(KeyBuilder::new().literal("item:").value(id))

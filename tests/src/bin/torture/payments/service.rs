@@ -73,7 +73,8 @@ pub(crate) async fn serve(settings: Settings) {
     if service.reruns() {
         requests = requests.on_incomplete(OnIncomplete::Rerun);
     }
-    let layer = IdempotencyLayer::new(times.wait.into_iter().fold(requests, Idempotency::wait));
+    let layer = IdempotencyLayer::new(times.wait.into_iter().fold(requests, Idempotency::wait))
+        .global_scope();
     let app = Router::new()
         .route("/once/{payment}", post(by_attribute))
         .route("/layer/{payment}", post(under_layer).layer(layer))
