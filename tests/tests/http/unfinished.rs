@@ -242,3 +242,36 @@ async fn handler_runs_again_at_the_age_and_can_tell() {
         }
     }
 }
+
+/// A client that kept retrying once outlasted the record, and its request ran again.
+#[tokio::test(flavor = "multi_thread")]
+async fn refusal_renews_the_record() {
+    for framework in FRAMEWORKS {
+        let store = TestStore::new();
+        let probe = Probe::new(store.client());
+        let service = framework.serve(&probe).await;
+        for (hours, expected) in
+            [(0, "500"), (23, "409 unfinished"), (23, "409 unfinished"), (25, "500")]
+        {
+            store.advance(Duration::from_secs(hours * 3_600)).await;
+            assert_eq!(send(&service, "/once", "fail").await, expected, "{framework:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refusal_shortens_no_record() {
+    let store = TestStore::new();
+    let day = Duration::from_secs(24 * 3_600);
+    let serve = async |lifetime| {
+        let idempotency = Idempotency::new(store.client()).expire_after(lifetime);
+        let probe = Probe::with(store.client(), idempotency, RejectionHandler::default());
+        Framework::Axum.serve(&probe).await
+    };
+    assert_eq!(send(&serve(7 * day).await, "/once", "fail").await, "500");
+    let forgetful = serve(day).await;
+    for _ in 0..2 {
+        store.advance(2 * day).await;
+        assert_eq!(send(&forgetful, "/once", "fail").await, "409 unfinished");
+    }
+}
