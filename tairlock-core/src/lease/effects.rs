@@ -6,8 +6,6 @@
 pub(crate) struct Effects {
     /// Whether the lease is that of a run under `once`, or of an idempotent request.
     pub(crate) is_run: bool,
-    /// Whether it is a run under `once`. The status of a response says itself what a commit means.
-    pub(crate) is_once: bool,
     /// Whether no failover can lose the end of the run any more.
     pub(crate) has_confirmed_end: bool,
     pub(crate) phase: Phase,
@@ -61,9 +59,10 @@ impl Effects {
             Some("the body has called `mark_unknown`")
         } else if self.is_marked_by_option && !matches!(self.phase, Phase::Waiting) {
             Some("`on_error` is `unknown`")
-        } else if self.is_once && self.has_uncleared_commit {
+        } else if self.has_uncleared_commit {
             Some(
-                "a write of a value has committed; if the body may repeat it, call `clear_unknown`",
+                "a write of a value has committed; if the body may repeat it, call `clear_unknown`, \
+                 or give its response a `RequestOutcome`",
             )
         } else {
             None

@@ -42,6 +42,7 @@ const ROWS: &[(&str, &str, End, &str)] = &[
     ("loses the lease of its record", "ok", End::LosesLease, "its response"),
     ("responds with a refusal, such as 401 or 404", "refuse", End::Responds, "its response"),
     ("responds with 408 or 5xx, and `Retry-After`", "later", End::Responds, "its response"),
+    ("does either after it has updated a value", "debit, refuse", End::Responds, "its response"),
     ("responds with 423, or with any other 408 or 5xx", "fail", End::Responds, "its response"),
     ("returns an error of a lock or a value", "lost", End::Responds, "503 `lost`"),
     ("panics", "panic", End::Panics, "no response"),

@@ -204,7 +204,7 @@ async fn listed_requests_are_settled_without_their_keys() {
 
 /// A handler whose own error type refused the request after a debit once debited for each retry.
 #[tokio::test(flavor = "multi_thread")]
-async fn refusal_after_a_commit_and_a_failed_call_is_unknown_unless_it_is_stated() {
+async fn refusal_after_a_commit_is_unknown_unless_it_is_stated() {
     let own_rule = |response: &_| match RequestOutcome::from_response(response) {
         RequestOutcome::Unknown => RequestOutcome::NotExecuted,
         outcome => outcome,
@@ -214,9 +214,9 @@ async fn refusal_after_a_commit_and_a_failed_call_is_unknown_unless_it_is_stated
         let service = framework.serve(&probe).await;
         let twice =
             async |body| [send(&service, "/once", body).await, send(&service, "/once", body).await];
-        assert_eq!(twice("debit, refuse").await, ["429 after 1"; 2], "no call has failed");
-        let _busy = probe.locks.lock("item:1").acquire().await.expect("it is free");
+        assert_eq!(twice("refuse").await, ["401"; 2], "nothing has committed");
         assert_eq!(twice("debit, refuse").await, ["429", "409 unfinished"], "{framework:?}");
+        let _busy = probe.locks.lock("item:1").acquire().await.expect("it is free");
         assert_eq!(twice("debit, nothing done").await, ["423 busy after 1"; 2], "{framework:?}");
         assert_eq!(twice("debit, 423").await, ["423"; 2], "{framework:?}");
     }

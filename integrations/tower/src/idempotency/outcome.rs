@@ -42,8 +42,8 @@ impl RequestOutcome {
     ///    panic, or an error in the middle of the work.
     /// 6. `Completed`.
     ///
-    /// The layer turns a `NotExecuted` of the rules 3 and 4 into `Unknown` if it has seen that work may
-    /// be done, by [the rules of `once`](tairlock::OnceAttempt::is_unknown).
+    /// The layer turns a `NotExecuted` of the rules 3 and 4 into `Unknown` if it has seen a write
+    /// of a value commit, or that work may be done, by [the rules of `once`](tairlock::OnceAttempt::is_unknown).
     #[must_use]
     pub fn from_response(response: &Parts) -> Self {
         let Parts { status, headers, extensions, .. } = response;

@@ -29,7 +29,6 @@ impl<G: DriverGuard> BegunRun<G> {
         options: &OnceOptions,
     ) -> Self {
         locked.guard().core().lease().with_effects(|effects| {
-            effects.is_once = true;
             effects.is_marked_by_option = options.on_error == Some(OnError::Unknown);
         });
         Self { locked, expiry: options.done_expiry(begun.run()), begun: Box::new(begun) }
