@@ -64,8 +64,8 @@ async fn repeated_request_executes_once_and_is_replayed() {
                 for response in [&first, &again] {
                     assert_eq!(response.header_values("link"), LINKS, "{framework:?}");
                 }
-                // A header that is not selected is not stored.
-                assert_eq!((first.header("x-secret"), again.header("x-secret")), (Some("7"), None));
+                assert_eq!(again.header("x-message-id"), Some("7"), "{framework:?}");
+                assert_eq!([&first, &again].map(|it| it.header("set-cookie")), [Some("a=b"), None]);
             }
             assert_eq!(probe.completed(), 1);
 

@@ -123,7 +123,7 @@ async fn key_is_read_from_the_chosen_header_and_a_further_header_is_stored() {
     for framework in FRAMEWORKS {
         let locks = Client::in_memory();
         let idempotency = Idempotency::new(locks.clone()).required(true);
-        let idempotency = idempotency.key_header("X-Idempotency-Key").store_header("X-Secret");
+        let idempotency = idempotency.key_header("X-Idempotency-Key").store_header("Set-Cookie");
         let probe = Probe::with(locks, idempotency, RejectionHandler::default());
         let service = framework.serve(&probe).await;
         let send =
@@ -132,7 +132,7 @@ async fn key_is_read_from_the_chosen_header_and_a_further_header_is_stored() {
         send("x-idempotency-key").await;
         let replay = send("x-idempotency-key").await;
         let headers =
-            ["idempotency-replayed", "location", "x-secret"].map(|name| replay.header(name));
-        assert_eq!(headers, [Some("true"), Some("/things/1"), Some("7")], "{framework:?}");
+            ["idempotency-replayed", "location", "set-cookie"].map(|name| replay.header(name));
+        assert_eq!(headers, [Some("true"), Some("/things/1"), Some("a=b")], "{framework:?}");
     }
 }

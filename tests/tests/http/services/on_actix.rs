@@ -243,7 +243,8 @@ async fn idempotent(
         }
         _ => HttpResponse::Created()
             .insert_header(("location", format!("/things/{nth}")))
-            .insert_header(("x-secret", "7"))
+            .insert_header(("x-message-id", "7"))
+            .insert_header(("set-cookie", "a=b"))
             .append_header(("link", LINKS[0]))
             .append_header(("link", LINKS[1]))
             .append_header(("link", LINKS[2]))

@@ -237,7 +237,11 @@ async fn idempotent(
         return book_by_value(&state.0.locks).await.map_err(LockRejection::from).into_response();
     }
     let nth = state.0.run_handler().await;
-    let headers = [("location", format!("/things/{nth}")), ("x-secret", "7".to_owned())];
+    let headers = [
+        ("location", format!("/things/{nth}")),
+        ("x-message-id", "7".to_owned()),
+        ("set-cookie", "a=b".to_owned()),
+    ];
     match body.as_str() {
         "fail" => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         "fail at first" if !mark.is_some_and(|it| it.is_rerun()) => {
