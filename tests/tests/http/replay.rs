@@ -83,7 +83,7 @@ async fn repeated_request_executes_once_and_is_replayed() {
                 assert!(rejected.body.contains("#idempotency-key-reused"), "{}", rejected.body);
             }
             // A header that is there and no key is rejected, never passed on.
-            for key in ["a b", "zahlung-é"] {
+            for key in ["a, b", "a\"b"] {
                 let invalid = once(service, key, "ok").await;
                 assert_eq!(invalid.status, 400, "{framework:?} {key}: {}", invalid.body);
                 // Middlewares outside of actix's see the rejection.
@@ -188,6 +188,32 @@ async fn large_bodies_are_rejected_or_not_stored() {
                 assert_eq!(once(service, "b", "long").await.body.len(), 3000, "{framework:?}");
             }
             assert_eq!(probe.completed(), 1);
+        },
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ordinary_text_is_a_key() {
+    for_each_framework(
+        |idempotency| idempotency,
+        async |framework, probe, service| {
+            for key in ["invoice 17", "größe.pdf"].repeat(2) {
+                assert_eq!(once(service, key, "ok").await.status, 201, "{framework:?} {key}");
+            }
+            assert_eq!(probe.completed(), 2);
+        },
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_that_axum_accepts_is_accepted_with_a_key() {
+    for_each_framework(
+        |idempotency| idempotency,
+        async |framework, _, service| {
+            let upload = once(service, "a", &"x".repeat(2 << 20)).await;
+            assert_eq!(upload.status, 201, "{framework:?}");
         },
     )
     .await;

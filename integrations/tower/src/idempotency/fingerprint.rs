@@ -251,22 +251,38 @@ pub(super) fn former_keys(key: &str) -> Vec<String> {
     keys
 }
 
-/// Returns the key of a header's value: a string of RFC 9651, whose parameters are ignored, or bare characters.
+/// Returns the key of a header's value: a string of RFC 9651, whose parameters are ignored, or text.
 ///
-/// The draft prescribes the string, and many clients omit its quotes.
+/// The draft prescribes the string. Many clients omit its quotes, or send more than its ASCII.
 pub(super) fn parse_key(value: &[u8]) -> Result<String, Rejection> {
+    let invalid = |reason| Err(Rejection::IdempotencyKeyInvalid(reason));
     let value = value.trim_ascii();
-    let key = if value.first() == Some(&b'"') {
-        match Parser::new(value).parse::<Item>() {
-            Ok(Item { bare_item: BareItem::String(key), .. }) => key.as_str().to_owned(),
-            _ => return Err(Rejection::IdempotencyKeyInvalid("it is not a valid RFC 9651 string")),
+    let text = match value {
+        [b'"', inner @ .., b'"'] if !inner.is_ascii() && !inner.contains(&b'\\') => inner,
+        [b'"', ..] => {
+            return match Parser::new(value).parse::<Item>() {
+                Ok(Item { bare_item: BareItem::String(key), .. }) => {
+                    with_valid_length(key.as_str().to_owned())
+                }
+                _ => invalid("it is not a valid RFC 9651 string"),
+            };
         }
-    } else if value.iter().all(|&byte| byte.is_ascii_graphic() && byte != b'"') {
-        String::from_utf8_lossy(value).into_owned()
-    } else {
-        let reason = "without quotes, it has visible ASCII characters and no quote";
-        return Err(Rejection::IdempotencyKeyInvalid(reason));
+        // A proxy joins repeated headers in this way.
+        _ if value.windows(2).any(|pair| pair == b", ") => {
+            return invalid("it is a list; put a key that has a comma and a space in quotes");
+        }
+        _ => value,
     };
+    // Browsers and Python send the value of a header in Latin-1.
+    let key = String::from_utf8(text.to_vec())
+        .unwrap_or_else(|_| text.iter().copied().map(char::from).collect());
+    if key.contains(|letter: char| letter.is_control() || letter == '"') {
+        return invalid("it has a control character or a stray quote");
+    }
+    with_valid_length(key)
+}
+
+fn with_valid_length(key: String) -> Result<String, Rejection> {
     match key.len() {
         0 => Err(Rejection::IdempotencyKeyInvalid("it is empty")),
         1..=255 => Ok(key),
@@ -306,6 +322,11 @@ mod tests {
             (b"\"pay 1\"", "pay 1"),
             (br#""a\"b\\""#, "a\"b\\"),
             (b"a:lock", "a%3Alock"),
+            (b"invoice 17", "invoice 17"),
+            (b"\"a, b\"", "a, b"),
+            ("größe.pdf".as_bytes(), "größe.pdf"),
+            ("\"größe.pdf\"".as_bytes(), "größe.pdf"),
+            (b"gr\xf6\xdfe.pdf", "größe.pdf"),
         ] {
             let expected = Some(format!("idempotency:{key}"));
             let found = record_key(&[value], KeyScope::Global).unwrap();
@@ -320,13 +341,13 @@ mod tests {
             &[&b""[..]][..],
             &[b"\"\""],
             &[b"\"a"],
-            &[b"a b"],
+            &[b"a, b"],
+            &[b"a\tb"],
             &[b"a\"b"],
             &[b"\"a\", \"b\""],
             &[b"\"a\" b"],
-            &["zahlung-é".as_bytes()],
-            &["\"zahlung-é\"".as_bytes()],
-            &[b"a\xffb"],
+            &["\"é\", \"b\"".as_bytes()],
+            &[b"a\x85b"],
             &[b"a", b"b"],
             &[b"a", b"a"],
             &[b"\xff", b"good"],

@@ -55,6 +55,7 @@ pub(super) fn serve(probe: Arc<Probe>) -> Service {
                 .app_data(Data::new(Arc::clone(&probe)))
                 .wrap(TairlockMiddleware::new(probe.locks.clone()))
                 .app_data(probe.rejection_handler.clone())
+                .app_data(web::PayloadConfig::new(2 << 20))
                 .service(attribute)
                 .service(extractor)
                 .service(no_wait)
