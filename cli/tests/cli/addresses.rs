@@ -150,19 +150,18 @@ fn listing_ignores_a_stray_sentinel() {
 }
 
 #[test]
-fn quoted_prefix_is_reported_and_keeps_its_bytes() {
+fn quoted_prefix_is_refused_unless_the_flag_has_it() {
     let (server, cli) = server();
+    let run = ["run", "job", "--once", "--keep=1d", "--on-error=retry", "true"];
     let mut command = Command::new(TAIRLOCK);
-    command.args(["run", "job", "--once", "--keep=1d", "--on-error=retry", "true"]);
-    let ran = cli
-        .prepare(&mut command)
-        .env("TAIRLOCK_PREFIX", "\"shop:\"")
-        .env("TAIRLOCK_TIMEOUT", "\"1m\"")
-        .output()
-        .expect("a process");
-    let stderr = String::from_utf8_lossy(&ran.stderr);
-    let warning = "TAIRLOCK_PREFIX has quotes around its value; that is a part of every key";
-    assert!(ran.status.success() && stderr.matches(warning).count() == 1, "{ran:?}");
+    cli.prepare(&mut command).args(run).env("TAIRLOCK_PREFIX", "\"shop:\"");
+    let refused = command.output().expect("a process");
+    let stderr = String::from_utf8_lossy(&refused.stderr);
+    assert_eq!(refused.status.code(), Some(125), "{refused:?}");
+    assert!(stderr.contains("TAIRLOCK_PREFIX has quotes around its value"), "{stderr}");
+    assert!(stderr.contains("`--prefix`"), "{stderr}");
+    let ran = cli.output(&[&["--prefix", "\"shop:\""], &run[..]].concat());
+    assert_eq!((ran.code, ran.stderr.matches("--prefix has quotes").count()), (Some(0), 1));
     let record = redis::cmd("EXISTS").arg("\"shop:\"job:tairlock:once").query(&mut server.cli());
     assert_eq!(record, Ok(true));
 }

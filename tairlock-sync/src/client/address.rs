@@ -59,8 +59,8 @@ impl ClientBuilder {
     /// ```
     ///
     /// Only this method and [`Client::from_env`] apply the variables. A client that you build from
-    /// a URL ignores them. It logs one warning if `TAIRLOCK_CONFIRM`, `TAIRLOCK_CONFIRM_WRITES`,
-    /// `TAIRLOCK_TTL` or `TAIRLOCK_PREFIX` is set, unless your code sets the same option.
+    /// a URL fails if `TAIRLOCK_PREFIX` is set, and logs a warning if `TAIRLOCK_CONFIRM` or
+    /// `TAIRLOCK_TTL` is, unless your code sets the same option.
     ///
     /// If `TAIRLOCK_URL` is not set, building fails with [`ConfigError::Setting`]. The client never
     /// falls back to an in-memory store, because its locks would not exclude other instances.

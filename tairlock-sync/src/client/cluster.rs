@@ -50,7 +50,7 @@ impl ClientBuilder {
             if context.user_pool.is_some() {
                 return Err(ConfigError::Builder("a cluster has pools of its own"));
             }
-            target::cluster(&seeds?, settings(context))
+            target::cluster(&seeds?, settings(context)?)
         }))
     }
 }

@@ -58,7 +58,7 @@ impl ClientBuilder {
         sentinels: Result<Vec<redis::Client>, ConfigError>,
     ) -> Self {
         self.with_target(Box::new(|context| {
-            target::sentinels(primary?, sentinels?, settings(context))
+            target::sentinels(primary?, sentinels?, settings(context)?)
         }))
     }
 }

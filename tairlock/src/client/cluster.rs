@@ -46,6 +46,6 @@ impl ClientBuilder {
     }
 
     fn seeds(self, seeds: Result<Vec<redis::Client>, ConfigError>) -> Self {
-        self.with_target(Box::new(|context| target::cluster(&seeds?, settings(context))))
+        self.with_target(Box::new(|context| target::cluster(&seeds?, settings(context)?)))
     }
 }

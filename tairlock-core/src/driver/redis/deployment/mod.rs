@@ -13,10 +13,10 @@ mod url;
 
 pub use doubts::{doubt_warnings, timeout_doubt};
 pub use environment::{
-    Environment, is_on, parse_confirm, read_command_set, read_confirm, read_switch, read_ttl,
-    warn_of_ignored_variables,
+    Environment, check_ignored_variables, is_on, parse_confirm, read_command_set, read_confirm,
+    read_switch, read_ttl,
 };
-pub use padding::{padding_warnings, prefix_flag_warning};
+pub use padding::{check_prefix_variable, padding_warnings, prefix_flag_warning};
 use redis::Client;
 pub use settings::{Naming, TargetSettings};
 

@@ -195,10 +195,10 @@ fn variables_choose_the_deployment() {
     {
         assert_eq!(environment(&[("TTL", typed)]).unwrap().ttl, seconds.map(Duration::from_secs));
     }
-    let read = environment(&[("TIMEOUT", "1.5"), ("PREFIX", "a: ")]).unwrap();
+    let read = environment(&[("TIMEOUT", "1.5"), ("PREFIX", "a:")]).unwrap();
     assert_eq!(
         (read.timeout, read.prefix.as_deref()),
-        (Some(Duration::from_millis(1500)), Some("a: "))
+        (Some(Duration::from_millis(1500)), Some("a:"))
     );
 }
 
@@ -260,7 +260,7 @@ fn padding_of_every_variable_is_named_without_its_value() {
         names.borrow_mut().insert(name);
         None
     });
-    for name in names.into_inner() {
+    for name in names.into_inner().into_iter().filter(|name| name != "TAIRLOCK_PREFIX") {
         let warnings = |value: &str| padding_warnings(|it| (it == name).then(|| value.into()));
         assert!(warnings("s3c retpw").is_empty());
         for (value, padding) in [
@@ -275,20 +275,28 @@ fn padding_of_every_variable_is_named_without_its_value() {
             assert!(!warning.contains("s3c"), "{warning}");
         }
     }
-    let read = environment(&[("PREFIX", "\"shop:\"\r"), ("TIMEOUT", "'2s'")]).unwrap();
-    assert_eq!(read.prefix.as_deref(), Some("\"shop:\"\r"));
+    let read = environment(&[("TIMEOUT", "'2s'")]).unwrap();
     assert_eq!(read.timeout, Some(Duration::from_secs(2)));
     let text = target(&[("URL", "redis://a"), ("PASSWORD_FILE", "\"/run/s3c\"")]);
     assert!(text.ends_with("pass its path, without quotes around it"), "{text}");
 }
 
 #[test]
-fn comment_behind_a_prefix_gets_a_warning() {
-    let warnings =
-        |value: &str| padding_warnings(|it| (it == "TAIRLOCK_PREFIX").then(|| value.into()));
-    assert!(warnings("shop#1:").is_empty());
-    for value in ["shop: # ours", "shop:\t#ours"] {
-        assert!(warnings(value)[0].contains("has a comment behind its value"), "{value}");
+fn padded_prefix_is_refused() {
+    for value in ["shop#1:", "my shop:", "it's:"] {
+        assert_eq!(environment(&[("PREFIX", value)]).unwrap().prefix.as_deref(), Some(value));
+    }
+    for (value, flaw) in [
+        ("\"shop:\"", "quotes around"),
+        ("''", "quotes around"),
+        ("shop:\r", "a carriage return around"),
+        ("shop: ", "white space around"),
+        ("shop: # ours", "a comment behind"),
+        ("shop:\t#ours", "a comment behind"),
+    ] {
+        let error = environment(&[("PREFIX", value)]).unwrap_err().to_string();
+        assert!(error.contains(&format!("TAIRLOCK_PREFIX has {flaw} its value")), "{error}");
+        assert!(error.ends_with("to `prefix` (`--prefix`)"), "{error}");
     }
 }
 
