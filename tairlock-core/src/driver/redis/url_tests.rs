@@ -104,7 +104,7 @@ fn option_for_tls_is_the_scheme_for_tls() {
 fn part_without_an_effect_is_named_in_a_warning() {
     for (url, clean, warning) in [
         ("redis://h:1/3#x", "redis://h:1/3", "the text behind `#`"),
-        ("redis://h:1/?ssl_cert_reqs=required", "redis://h:1", "the option `ssl_cert_reqs`"),
+        ("redis://h:1/?sslmode=disable", "redis://h:1", "the option `sslmode`"),
         ("redis://h:1?timeout=5s&a=b", "redis://h:1", "the option `a`, the option `timeout`"),
         ("redis://h:1?sentinelMasterId=m", "redis://h:1", "`sentinelMasterId` (pass the name to"),
         ("redis://h:1?cluster=true", "redis://h:1", "`--cluster`"),
@@ -113,7 +113,7 @@ fn part_without_an_effect_is_named_in_a_warning() {
         ("redis://h:1?s3cretpw", "redis://h:1", "an unknown option"),
         ("redis://h:1?%1b[2J=1", "redis://h:1", "an unknown option"),
         ("redis://h:1?client_name=app@web-1", "redis://h:1", "the option `client_name`"),
-        ("redis://h:1?db=&ssl=", "redis://h:1", "`db` (it has no value), the option `ssl`"),
+        ("redis://h:1?db=&user=", "redis://h:1", "`db` (it has no value), the option `user`"),
         ("redis://s3cretpw@h:1", "redis://s3cretpw@h:1", "a user name without a password"),
         #[cfg(unix)]
         ("unix:///s?password=s3cretpw", "unix:///s", "`password` (write `?user=…&pass=…`)"),

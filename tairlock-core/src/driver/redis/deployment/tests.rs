@@ -129,8 +129,13 @@ fn raw_marks_in_a_password_reveal_none_of_it() {
 }
 
 #[test]
-fn ignored_request_for_tls_warns_of_plaintext() {
-    let warns = |url: String| address(&url).contains("not encrypted");
+fn request_for_tls_is_refused_without_it() {
+    let is_refused = |url: String| {
+        let error = Deployment::open(&url, &mut UrlOptions::default()).err();
+        error.is_some_and(|it| it.to_string().contains("not be encrypted; begin it with `rediss`"))
+    };
+    assert!(!is_refused("unix:///redis.sock?sslmode=require".to_owned()));
+    assert!(is_refused("redis-sentinel://:s3c@a?sslmode=require#main".to_owned()));
     for start in ["redis://:s3c@a", "redis-cluster://:s3c@a"] {
         for end in [
             "?sslmode=require",
@@ -142,11 +147,16 @@ fn ignored_request_for_tls_warns_of_plaintext() {
             "?verifyPeer=FULL",
             "#insecure",
         ] {
-            assert!(warns(format!("{start}{end}")), "{start}{end}");
-            assert!(!warns(format!("{start}{end}").replace("redis", "rediss")), "{start}{end}");
+            assert!(is_refused(format!("{start}{end}")), "{start}{end}");
+            assert!(
+                !is_refused(format!("{start}{end}").replace("redis", "rediss")),
+                "{start}{end}"
+            );
         }
-        for end in ["", "?sslmode=disable", "?ssl=false", "?timeout=5"] {
-            assert!(!warns(format!("{start}{end}")), "{start}{end}");
+        for end in
+            ["", "?sslmode=disable", "?sslmode=prefer", "?name=tls", "?ssl=false", "?timeout=5"]
+        {
+            assert!(!is_refused(format!("{start}{end}")), "{start}{end}");
         }
     }
 }
