@@ -48,14 +48,18 @@ struct Scanner<'a> {
     client: &'a Client,
     /// Whether a plain URL leads to the only server, or to the only node that can be reached.
     has_one_server: bool,
+    /// Why the other nodes of a cluster are left out, if they are.
+    gap: Option<String>,
 }
 
 impl<'a> Scanner<'a> {
     async fn new(client: &'a Client, target: &TargetArguments) -> anyhow::Result<Self> {
         let deployment = Deployment::new(target)?;
-        let has_one_server = matches!(deployment, Deployment::Server(_))
-            && deployment.connect_nodes(target).await?.len() == 1;
-        Ok(Self { client, has_one_server })
+        if !matches!(deployment, Deployment::Server(_)) {
+            return Ok(Self { client, has_one_server: false, gap: None });
+        }
+        let (nodes, gap) = deployment.reach_nodes(target).await?;
+        Ok(Self { client, has_one_server: nodes.len() == 1, gap })
     }
 
     /// Scans to the end, or until more keys than `limit` have matched.
@@ -95,11 +99,7 @@ impl<'a> Scanner<'a> {
         // The default pattern would have the server send every key that it has.
         let all = format!("*{MARK}*");
         let pattern = if typed == b"*" { all.as_bytes() } else { typed };
-        let listing = self.scan(Wanted::UnfinishedRequests, pattern, usize::MAX).await?;
-        if let Some(error) = &listing.denied {
-            report(&format!("not all idempotent requests are listed: {error}"));
-        }
-        Ok(listing)
+        self.scan(Wanted::UnfinishedRequests, pattern, usize::MAX).await
     }
 
     async fn read(&self, wanted: Wanted, key: Vec<u8>) -> Read<OnceSummary> {
@@ -140,6 +140,8 @@ pub(crate) async fn mention_unknown(
 }
 
 /// Prints the records whose keys match the pattern, sorted by key.
+///
+/// It then fails if some may be missing, because an alert takes an empty list for good news.
 pub(crate) async fn list_records(
     arguments: &LsArguments,
     target: &TargetArguments,
@@ -158,11 +160,24 @@ pub(crate) async fn list_records(
     let mut records: Vec<_> = runs.records.into_iter().chain(requests.records).collect();
     records.sort_by(|(left, _), (right, _)| left.cmp(right));
     if json {
-        return records
+        records
             .into_iter()
-            .try_for_each(|(key, once)| print_json(&Record { key: key_field(&key), once }));
+            .try_for_each(|(key, once)| print_json(&Record { key: key_field(&key), once }))?;
+    } else {
+        print(&OnceSummary::table(&records).to_string())?;
     }
-    print(&OnceSummary::table(&records).to_string())?;
+    if let Some(gap) = scanner.gap {
+        bail!("the list is incomplete: {gap}; repeat it when every primary can be reached");
+    }
+    if let Some(error) = requests.denied {
+        bail!(
+            "not all idempotent requests are listed: {error}; or give a pattern that leaves out \
+             those of other services"
+        );
+    }
+    if json {
+        return Ok(());
+    }
     if let Some(error) = runs.unreadable.or(requests.unreadable) {
         report(&format!("a record is unreadable: {}", with_flags(&error)));
     }
