@@ -89,7 +89,7 @@ pub(crate) async fn run(
         tokio::spawn(processes::reap_orphans(signal(SignalKind::child())?));
     }
     if arguments.once {
-        turn::check_key(arguments);
+        turn::check_key(arguments)?;
     }
     warnings::listen();
     let began = Instant::now();
