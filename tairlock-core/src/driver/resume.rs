@@ -3,20 +3,16 @@
 use std::sync::Arc;
 
 use super::{client::ClientCore, guard::Guard};
-use crate::{Error, Operation, lease::detached::DetachedLease, proto::Resumption};
+use crate::{
+    Error, Operation, lease::detached::DetachedLease, options::LockOptions, proto::Resumption,
+};
 
 /// Makes a guard of a detached lease.
 ///
 /// # Errors
 /// As `Client::resume`.
 pub async fn resume(client: &Arc<ClientCore>, lease: DetachedLease) -> Result<Guard, Error> {
-    if client.state.is_closed() || client.refuses_locks() {
-        return Err(Error::Closed);
-    }
-    client.lease_worker.ensure_running().map_err(|error| {
-        let key = Some(lease.key().clone());
-        Error::Backend { key, operation: Operation::Resume, error }
-    })?;
+    lease.check_for_client(client.state.prefix(), &client.state.label)?;
     let confirm = lease.confirm.map(|it| it.with_grace_of(client.state.confirm));
     // The text of a lease with the default names no rule, and neither does one of an earlier version.
     let of_client = client
@@ -24,7 +20,34 @@ pub async fn resume(client: &Arc<ClientCore>, lease: DetachedLease) -> Result<Gu
         .confirm
         .map(|it| if it.checked(lease.ttl).is_ok() { it } else { it.without_timeout() });
     let confirm = confirm.or(of_client);
-    let lease = DetachedLease { confirm, ..lease };
+    take_over(client, DetachedLease { confirm, ..lease }, None).await
+}
+
+/// Makes a guard of `text`, which must be a detached lease of `lock`, with the options of `lock`.
+///
+/// # Errors
+/// As `Lock::resume`.
+pub async fn resume_lock(
+    client: &Arc<ClientCore>,
+    lock: &LockOptions,
+    text: &str,
+) -> Result<Guard, Error> {
+    let unix_ms = client.state.clock.unix_micros() / 1_000;
+    take_over(client, text.parse::<DetachedLease>()?.for_lock(lock, unix_ms)?, Some(lock)).await
+}
+
+async fn take_over(
+    client: &Arc<ClientCore>,
+    lease: DetachedLease,
+    lock: Option<&LockOptions>,
+) -> Result<Guard, Error> {
+    if client.state.is_closed() || client.refuses_locks() {
+        return Err(Error::Closed);
+    }
+    client.lease_worker.ensure_running().map_err(|error| {
+        let key = Some(lease.key().clone());
+        Error::Backend { key, operation: Operation::Resume, error }
+    })?;
     let token = client.state.next_token(None);
     let resumption = Resumption::new(
         lease,
@@ -35,9 +58,13 @@ pub async fn resume(client: &Arc<ClientCore>, lease: DetachedLease) -> Result<Gu
     let mut call = ResumeCall { client, resumption, is_granted: false };
     let op = call.resumption.op(client.state.timeouts.response);
     let reply = client.request(op, true).await?;
-    let grant = call.resumption.grant(reply, client.state.clock.now())?;
+    let mut grant = call.resumption.grant(reply, client.state.clock.now())?;
     call.is_granted = true;
-    Guard::register(client, &call.resumption.options(), grant, None)
+    let Some(lock) = lock else {
+        return Guard::register(client, &call.resumption.options(), grant, None);
+    };
+    grant.has_default_ttl = lock.has_default_ttl;
+    Guard::register(client, lock, grant, None)
 }
 
 /// A resumption under way. Dropped before the grant, it has the token released that it may have left on the server.

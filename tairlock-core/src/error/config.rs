@@ -154,6 +154,15 @@ pub enum ConfigError {
         "the text is not a detached lease; pass the whole text of `to_secret`, from a client of the same version or an older one"
     )]
     InvalidDetachedLease,
+    /// The detached lease is not that of the lock, or of no lock of the client.
+    #[error("cannot resume the detached lease of `{key}`: {reason}")]
+    #[non_exhaustive]
+    OtherLease {
+        /// The key in the lease.
+        key: String,
+        /// What does not fit, and the remedy.
+        reason: &'static str,
+    },
     /// The guard shares the lease of an enclosing call, which releases it.
     #[error(
         "the guard shares the lease of an enclosing call, and cannot detach it; detach the guard of that call"

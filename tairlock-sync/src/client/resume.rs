@@ -16,9 +16,11 @@ impl Client {
     /// because resuming replaces the lock's token on the server. This client must use the same
     /// server, cluster or quorum as the client that detached the lease.
     ///
-    /// It works for every kind of lock. The lock keeps its fencing token and its full key, even if
-    /// this client has another prefix. The new guard measures its remaining time from this call, so
-    /// the two machines' clocks need not agree.
+    /// It works for every kind of lock, and takes the key and the options from the lease. **If you
+    /// know the key of a plain lock, use [`Lock::resume`](crate::Lock::resume)**, which checks it.
+    ///
+    /// The lock keeps its fencing token. The new guard measures its remaining time from this call,
+    /// so the two machines' clocks need not agree.
     ///
     /// ```
     /// # fn main() -> Result<(), tairlock_sync::Error> {
@@ -40,6 +42,8 @@ impl Client {
     ///   did execute it, the lock is released in the background.
     /// - [`Error::NotReplicated`]: too few replicas acknowledged the takeover in time, so the lock
     ///   was released.
+    /// - [`Error::Config`]: the lease is not that of a lock with this client's prefix, so nothing
+    ///   was sent.
     /// - [`Error::Closed`]: the client has been closed.
     pub fn resume(&self, lease: DetachedLease) -> Result<LockGuard, Error> {
         report(complete(&self.inner().state.clock, resume(self.inner(), lease)).map(LockGuard))

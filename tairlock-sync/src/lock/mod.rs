@@ -9,7 +9,7 @@ pub(crate) mod semaphore;
 use std::sync::Arc;
 
 use tairlock_core::{
-    driver::{acquire, inspect, try_acquire},
+    driver::{acquire, inspect, resume_lock, try_acquire},
     lease::holders::Holders,
     options::LockOptions,
     telemetry::record_rejected,
@@ -102,6 +102,33 @@ impl Lock {
         gate(|| {
             let (inner, options) = self.validate()?;
             Ok(complete(&inner.state.clock, try_acquire(inner, options))?.map(LockGuard))
+        })
+    }
+
+    /// Takes over this lock from a guard that was [detached](LockGuard::detach), usually in another
+    /// process. `text` is that of [`DetachedLease::to_secret`](crate::DetachedLease::to_secret).
+    ///
+    /// The guard gets the options of this `Lock`, and its hold limits count from this call. Only the
+    /// fencing token is that of the text. Only one caller can resume a text.
+    ///
+    /// ```
+    /// # fn main() -> Result<(), tairlock_sync::Error> {
+    /// # let client = tairlock_sync::Client::in_memory();
+    /// let text = client.lock("import:7").acquire()?.detach()?.to_secret();
+    ///
+    /// assert!(client.lock("import:8").resume(&text).is_err());
+    /// let guard = client.lock("import:7").resume(&text)?;
+    /// assert!(guard.is_held());
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Config`] if the text is no detached lease of this lock; nothing was sent then.
+    /// Otherwise the errors of [`Client::resume`](crate::Client::resume).
+    pub fn resume(&self, text: &str) -> Result<LockGuard, Error> {
+        gate(|| {
+            let (inner, options) = self.validate()?;
+            complete(&inner.state.clock, resume_lock(inner, options, text)).map(LockGuard)
         })
     }
 

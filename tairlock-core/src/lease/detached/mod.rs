@@ -9,7 +9,10 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
 use super::Lease;
 use crate::{
-    ConfigError, Confirm, Key, LockKind, Permits, Token, Ttl, options::HoldLimits, time::Timestamp,
+    ConfigError, Confirm, Key, Label, LockKind, Permits, Token, Ttl,
+    key::slot::is_companion_key,
+    options::{HoldLimits, LockOptions},
+    time::Timestamp,
 };
 
 /// The first field of the text of a plain lock's lease. Clients without leases of permits read it too.
@@ -18,7 +21,10 @@ const FORM: &str = "tairlock-lease-1";
 /// held.
 const PERMITS_FORM: &str = "tairlock-lease-2";
 
-/// A held lock without a guard: `LockGuard::detach` returns it, and `Client::resume` makes a guard of it again.
+const INVENTED: &str = "no guard has made it; pass the text of `to_secret` unchanged";
+
+/// A held lock without a guard: `LockGuard::detach` returns it, and `Lock::resume` or
+/// `Client::resume` makes a guard of it again.
 ///
 /// The value names the kind of the lock: a plain lock, a read/write lock, or a semaphore with its number of permits.
 ///
@@ -30,6 +36,8 @@ const PERMITS_FORM: &str = "tairlock-lease-2";
 ///
 /// # Limits
 ///
+/// - The text is not signed. Whoever can edit it can change its fencing token, and for
+///   `Client::resume` its options and its permits too.
 /// - A client reads the leases of its own release and of older ones, so upgrade the receiver first.
 /// - A write lock can be downgraded later only if `Client::resume_writer` has resumed it.
 /// - `min_hold` and `max_hold` count the time in transit by the wall clocks of the two machines,
@@ -89,6 +97,46 @@ impl DetachedLease {
             Some(Permits::WRITE) => Ok(self),
             _ => Err(ConfigError::NoWriter { kind: self.kind() }),
         }
+    }
+
+    /// Checks that the lease is that of a lock of a client with this `prefix` and `label`.
+    ///
+    /// A resume replaces any string that equals the token, and the release then deletes it. So an
+    /// invented text must not pass an application's data off as a lock.
+    pub(crate) fn check_for_client(&self, prefix: &[u8], label: &Label) -> Result<(), ConfigError> {
+        if !self.key.as_bytes().starts_with(prefix) {
+            return Err(
+                self.other("its key lacks this client's prefix; use a client with its prefix")
+            );
+        }
+        let origin = self.token.origin().filter(|_| !is_companion_key(self.key.as_bytes()));
+        match origin {
+            None => Err(self.other(INVENTED)),
+            // Applications store bare UUIDs too.
+            Some(None) if label.text().is_some() && self.kind() == LockKind::Exclusive => {
+                Err(self.other("it has no label, unlike this client; use `Lock::resume`"))
+            }
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Returns the lease with the options of `lock`, whose hold limits count from `unix_ms`.
+    pub(crate) fn for_lock(self, lock: &LockOptions, unix_ms: u64) -> Result<Self, ConfigError> {
+        if self.key != lock.key {
+            return Err(self.other("this lock has another key; pass the text of its own guard"));
+        }
+        if self.token.held_permits() != lock.permits {
+            return Err(self.other("this lock is of another kind; use `Client::resume`"));
+        }
+        if self.token.origin().is_none() {
+            return Err(self.other(INVENTED));
+        }
+        let LockOptions { ttl, renew, confirm, hold, .. } = *lock;
+        Ok(Self { ttl, renew, confirm, hold, detached_at: unix_ms, ..self })
+    }
+
+    fn other(&self, reason: &'static str) -> ConfigError {
+        ConfigError::OtherLease { key: self.key.to_string(), reason }
     }
 
     /// Returns the fence of the grant, if one was issued. The resumed guard has the same.
@@ -245,7 +293,7 @@ mod tests {
         let ms = |ms| Some(Duration::from_millis(ms));
         DetachedLease {
             key: Key::new(b"a:b%\xff\n").unwrap(),
-            token: Token::generate(&crate::Label::new("me: é").unwrap()),
+            token: Token::generate(&Label::new("me: é").unwrap()),
             ttl: Ttl::DEFAULT,
             renew: true,
             fence: Some(7),

@@ -78,7 +78,7 @@ table! {
     Permit          [Y, Y, Y, Y, Y, Y, Y, N, Y] "Semaphore::acquire Semaphore::acquire_many Semaphore::try_acquire Semaphore::try_acquire_many"
     Election        [Y, Y, Y, Y, Y, Y, Y, N, Y] "Election::campaign Election::run_while_leader"
     Extension       [Y, N, Y, N, Y, Y, Y, N, N] "LockGuard::extend WriteGuard::extend"
-    Resumption      [Y, Y, Y, N, Y, Y, Y, N, Y] "Client::resume Client::resume_writer"
+    Resumption      [Y, Y, Y, N, Y, Y, Y, N, Y] "Client::resume Client::resume_writer Lock::resume"
     Downgrade       [Y, Y, Y, N, N, N, N, N, N] "WriteGuard::downgrade"
     Release         [Y, N, Y, N, N, N, N, N, N] "LockGuard::release LockGuards::release WriteGuard::release TermGuard::resign"
     ForceRelease    [Y, N, Y, N, N, N, N, N, N] "Client::force_release Client::force_release_holder"

@@ -5,7 +5,7 @@ use std::{cell::OnceCell, time::Duration};
 use tairlock_core::key::slot::fence_key;
 
 use super::api::{
-    Client, Error, Lease, LeaseState, LossReason, distributed_lock, testing::TestStore,
+    Client, ConfigError, Error, Lease, LeaseState, LossReason, distributed_lock, testing::TestStore,
 };
 use crate::{
     messages::message,
@@ -27,6 +27,7 @@ enum Way {
     Writer,
     Permits,
     Resumed,
+    ResumedByLock,
     Attribute,
     AttributeWithKeys,
 }
@@ -80,6 +81,7 @@ async fn hold(case: &Case) -> Result<(), Error> {
     let client = case.store.client();
     let lock = match case.way {
         Way::Lock | Way::Resumed => with_options!(client.lock("k"), case),
+        Way::ResumedByLock => client.lock("k").fence(true).ttl(2 * MAX_HOLD).renew(!case.renews),
         Way::Reader => with_options!(client.rw_lock("k"), case).reader(),
         Way::Writer => with_options!(client.rw_lock("k"), case).writer(),
         Way::Permits => with_options!(client.semaphore("k", 3), case).permits(2),
@@ -94,6 +96,9 @@ async fn hold(case: &Case) -> Result<(), Error> {
     let mut guard = call!(lock.acquire())?;
     if let Way::Resumed = case.way {
         guard = call!(case.store.machine("next").resume(guard.detach()?))?;
+    } else if let Way::ResumedByLock = case.way {
+        let lock = with_options!(case.store.machine("next").lock("k"), case);
+        guard = call!(lock.resume(&guard.detach()?.to_secret()))?;
     }
     call!(work(case, guard.lease()))?;
     call!(guard.release()).map(drop)
@@ -108,6 +113,7 @@ async fn every_way_to_hold_a_lock_obeys_its_options() {
         Way::Writer,
         Way::Permits,
         Way::Resumed,
+        Way::ResumedByLock,
         Way::Attribute,
         Way::AttributeWithKeys,
     ] {
@@ -125,6 +131,47 @@ async fn every_way_to_hold_a_lock_obeys_its_options() {
             }
         }
     }
+}
+
+/// The text of one seat bought another, and an invented text deleted an application's string.
+#[tokio::test]
+async fn text_of_another_lock_is_refused_before_anything_is_sent() {
+    let store = TestStore::new();
+    let shop = store.machine_with("shop", |it| it.prefix("shop:"));
+    let unlabelled = store.machine_with("quiet", |it| it.prefix("shop:").label(None));
+    let text_of = async |client: &Client, key| {
+        call!(client.lock(key).acquire()).unwrap().detach().unwrap().to_secret()
+    };
+    let seat = text_of(&shop, "a").await;
+    let foreign = text_of(&store.client(), "a").await;
+    let bare = text_of(&unlabelled, "b").await;
+    let reader = call!(shop.rw_lock("c").read()).unwrap().detach().unwrap().to_secret();
+    let invented = format!("{}:ada", seat.rsplit_once(':').unwrap().0);
+    let fence = fence_key(&tairlock::Key::new("a").unwrap()).to_string().replace(':', "%3A");
+    let of_fence = foreign.replace(":a:", &format!(":{fence}:"));
+
+    let sent = store.history().len();
+    for (refused, reason) in [
+        (call!(shop.lock("b").resume(&seat)), "another key"),
+        (call!(shop.lock("a").resume(&foreign)), "another key"),
+        (call!(shop.lock("c").resume(&reader)), "another kind"),
+        (call!(shop.lock("a").resume(&invented)), "no guard has made it"),
+        (call!(shop.resume(foreign.parse().unwrap())), "lacks this client's prefix"),
+        (call!(shop.resume(invented.parse().unwrap())), "no guard has made it"),
+        (call!(shop.resume(bare.parse().unwrap())), "use `Lock::resume`"),
+        (call!(store.client().resume(of_fence.parse().unwrap())), "no guard has made it"),
+    ] {
+        let error = refused.unwrap_err();
+        assert!(matches!(error, Error::Config(ConfigError::OtherLease { .. })), "{error}");
+        assert!(error.to_string().contains(reason), "{error}");
+    }
+    assert_eq!(store.history().len(), sent);
+
+    let _seat = call!(shop.lock("a").resume(&seat)).unwrap();
+    assert!(call!(shop.lock("a").resume(&seat)).unwrap_err().is_lost());
+    let _reader = call!(shop.resume(reader.parse().unwrap())).unwrap();
+    let bare = call!(unlabelled.resume(bare.parse().unwrap())).unwrap().detach().unwrap();
+    let _bare = call!(shop.lock("b").resume(&bare.to_secret())).unwrap();
 }
 
 #[tokio::test]

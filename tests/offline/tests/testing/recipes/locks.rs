@@ -179,13 +179,13 @@ async fn hand_over(guard: LockGuard) -> anyhow::Result<String> {
     Ok(guard.detach()?.to_secret())
 }
 
-async fn take_over(client: &Client, text: &str) -> anyhow::Result<LockGuard> {
-    Ok(client.resume(text.parse()?).await?)
+async fn take_over(client: &Client, job: u64, text: &str) -> anyhow::Result<LockGuard> {
+    Ok(client.lock(format!("lock:export:{job}")).resume(text).await?)
 }
 
 /// A worker that follows the page's advice for a job that is redelivered or late.
 async fn finish_export(client: &Client, job: u64, text: &str) -> anyhow::Result<()> {
-    let _guard = match take_over(client, text).await {
+    let _guard = match take_over(client, job, text).await {
         Err(error) if error.downcast_ref().is_some_and(Error::is_lost) => {
             let guard = client.lock(format!("lock:export:{job}")).acquire().await?;
             if outside::with_ledger(|ledger| ledger.effects.contains(&job)) {
