@@ -6,6 +6,7 @@ mod distributed_lock;
 mod docs {
     mod expansions;
 }
+mod key;
 mod lints;
 mod optimistic_retry;
 mod run_once;
@@ -46,6 +47,18 @@ pub fn optimistic_retry(args: TokenStream, item: TokenStream) -> TokenStream {
 #[proc_macro_attribute]
 pub fn run_once(args: TokenStream, item: TokenStream) -> TokenStream {
     expand(RUN_ONCE, args.into(), item.into()).into()
+}
+
+/// The expansion of `key!`, which passes the path of its own crate before the template.
+#[doc(hidden)]
+#[proc_macro]
+pub fn key_in(input: TokenStream) -> TokenStream {
+    // An expression cannot consist of several errors, but a block can.
+    let errors = |error: syn::Error| {
+        let errors = error.into_compile_error();
+        quote::quote!({ #errors })
+    };
+    key::expand(input.into()).unwrap_or_else(errors).into()
 }
 
 /// Returns the expansion of the attribute called `name` and of those below it, or the item with compile

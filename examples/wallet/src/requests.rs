@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
-use tairlock::{Client, KeyBuilder, optimistic_retry};
+use tairlock::{Client, key, optimistic_retry};
 
 /// How long a call keeps trying, which must outlast a failover.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
@@ -55,8 +55,8 @@ pub(crate) struct Request {
 impl Request {
     fn new(terms: &Terms) -> Self {
         // Unlike `format!`, this keeps the ids ("a:b", "c") and ("a", "b:c") apart.
-        let key = KeyBuilder::new().literal("topup:").value(&terms.user).literal(":");
-        let reference = String::from_utf8_lossy(&key.value(&terms.id).finish()).into_owned();
+        let key = key!("topup:{terms.user}:{terms.id}");
+        let reference = String::from_utf8_lossy(key.as_ref()).into_owned();
         Self { reference, terms: terms.clone(), placed: SystemTime::now(), outcome: None }
     }
 

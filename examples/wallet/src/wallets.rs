@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-use tairlock::{BackendErrorKind, Client, Error, KeyBuilder, optimistic_retry, run_once};
+use tairlock::{BackendErrorKind, Client, Error, key, optimistic_retry, run_once};
 
 use super::{
     bank::Bank,
@@ -130,7 +130,7 @@ impl Wallets {
 
     pub(crate) async fn balance(&self, wallet: &str) -> Result<u64> {
         // Unlike `format!`, this encodes the name as the key of `credit` does.
-        let key = KeyBuilder::new().literal("{").value(wallet).literal("}:wallet");
+        let key = key!("{{{wallet}}}:wallet");
         let stored = self.client.versioned(key).read().await?;
         Ok(stored.map_or(0, |stored| stored.value))
     }

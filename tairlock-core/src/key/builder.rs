@@ -37,8 +37,10 @@ impl<T: ?Sized + Display> KeyValue for T {}
 
 /// A key of fixed text and values, which the attributes build from `key = "order:{id}"`.
 ///
-/// Build keys of locks and values with it wherever there is no attribute. The same text and values then give the same
-/// key everywhere. In a value, `%`, `:`, `{`, `}` and control characters are percent-encoded.
+/// Where there is no attribute, `key!("order:{id}")` returns the builder of the same key. Call its
+/// methods for a key that no template can describe.
+///
+/// In a value, `%`, `:`, `{`, `}` and control characters are percent-encoded.
 /// An empty value becomes `%_`.
 ///
 /// **Put a `:` between two values**, so that different values never give the same key. With a `-`, the values `a-b` and

@@ -31,6 +31,13 @@ pub(crate) fn key_expression(private: &TokenStream, key: &Key, names: &[Ident]) 
     if let [Part::Literal(text, at)] = &parts[..] {
         return quote_spanned!(*at=> #text);
     }
+    let builder = key_builder(private, parts, names);
+    quote_spanned!(span=> &#builder.finish())
+}
+
+/// Returns the `KeyBuilder` of a template with these `parts`.
+pub(crate) fn key_builder(private: &TokenStream, parts: &[Part], names: &[Ident]) -> TokenStream {
+    let span = Span::mixed_site();
     let calls = parts.iter().map(|part| match part {
         Part::Literal(text, _) => quote_spanned!(span=> .literal(#text)),
         Part::Value { tokens, raw } => {
@@ -44,7 +51,7 @@ pub(crate) fn key_expression(private: &TokenStream, key: &Key, names: &[Ident]) 
             }
         }
     });
-    quote_spanned!(span=> &#private::KeyBuilder::new() #(#calls)* .finish())
+    quote_spanned!(span=> #private::KeyBuilder::new() #(#calls)*)
 }
 
 /// Returns the names of the arguments that a constant key may have in braces by mistake. `None` if `key` is not a

@@ -27,6 +27,8 @@ pub use tairlock_core::{
 };
 
 use tairlock_core::macro_support::key::AttributeKey;
+#[cfg(feature = "macros")]
+pub use tairlock_macros::key_in;
 
 pub use self::{
     hold::hold,

@@ -10,19 +10,17 @@ use crate::{Client, Codec, DefaultCodec, Lock, Once, Versioned};
 impl Client {
     /// Returns the lock called `key`. Call [`acquire`](Lock::acquire) on it to take the lock.
     ///
-    /// Build a key that contains values with a [`KeyBuilder`](crate::KeyBuilder), and not with
-    /// `format!`. The attributes percent-encode characters such as `:` in a value, and `KeyBuilder`
-    /// encodes them in the same way. A key from `format!` is not encoded, so it can name a
-    /// different lock than the attribute does.
+    /// Build a key that contains values with [`key!`](crate::key), which encodes them as the
+    /// attributes do. A key from `format!` can name another lock.
     ///
     /// ```
-    /// use tairlock_sync::KeyBuilder;
+    /// use tairlock_sync::key;
     ///
     /// # fn main() -> Result<(), tairlock_sync::Error> {
     /// # let client = tairlock_sync::Client::in_memory();
     /// // The same lock as `#[distributed_lock(key = "lock:show:{show}")]`.
     /// let show = "lear-20:00";
-    /// let key = KeyBuilder::new().literal("lock:show:").value(show);
+    /// let key = key!("lock:show:{show}");
     /// let guard = client.lock(key).acquire()?;
     /// assert_eq!(guard.key().as_bytes(), b"lock:show:lear-20%3A00");
     /// guard.release()?;
@@ -40,13 +38,11 @@ impl Client {
     /// Returns the value at `key`, which you can read and [update atomically](Versioned::update).
     /// The value is stored as JSON, unless you choose another codec.
     ///
-    /// Build a key that contains values with a [`KeyBuilder`](crate::KeyBuilder), and not with
-    /// `format!`. `#[optimistic_retry]` percent-encodes characters such as `:` in a value, and
-    /// `KeyBuilder` encodes them in the same way. With a key from `format!`, you may not find what
-    /// the attribute has stored.
+    /// Build a key that contains values with [`key!`](crate::key). With a key from `format!`, you
+    /// may not find what `#[optimistic_retry]` has stored.
     ///
     /// ```
-    /// use tairlock_sync::{Error, KeyBuilder, optimistic_retry};
+    /// use tairlock_sync::{Error, key, optimistic_retry};
     ///
     /// #[optimistic_retry(key = "sold:{show}", default = 0)]
     /// fn sell(#[value] sold: &mut u32, show: &str) -> Result<(), Error> {
@@ -60,7 +56,7 @@ impl Client {
     /// let show = "lear-20:00";
     /// sell(show)?;
     ///
-    /// let sold = client.versioned::<u32>(KeyBuilder::new().literal("sold:").value(show));
+    /// let sold = client.versioned::<u32>(key!("sold:{show}"));
     /// assert_eq!(sold.read()?.map(|found| found.value), Some(1));
     /// # Ok(()) }
     /// ```
@@ -74,17 +70,17 @@ impl Client {
     /// Returns the run-once job called `key`. The first caller of [`run`](Once::run) does the work,
     /// and later callers get its result, which is stored as JSON.
     ///
-    /// Build a key that contains values with a [`KeyBuilder`](crate::KeyBuilder), which encodes the
+    /// Build a key that contains values with [`key!`](crate::key), which encodes the
     /// values as `#[run_once]` does:
     ///
     /// ```
-    /// use tairlock_sync::KeyBuilder;
+    /// use tairlock_sync::key;
     ///
     /// # fn main() -> Result<(), tairlock_sync::Error> {
     /// # let client = tairlock_sync::Client::in_memory();
     /// // The same job as `#[run_once]` with `key = "invoice:{order}"`.
     /// let order = "eu:7";
-    /// let invoice = client.once::<u32>(KeyBuilder::new().literal("invoice:").value(order));
+    /// let invoice = client.once::<u32>(key!("invoice:{order}"));
     /// assert!(matches!(invoice.status()?, tairlock_sync::OnceStatus::Missing));
     /// # Ok(()) }
     /// ```

@@ -145,3 +145,28 @@ async fn key_expression_borrows_an_argument() {
     assert!(owned("k:owned".to_owned()).await.unwrap());
     assert_eq!(keyword(7).await.unwrap(), "k:77");
 }
+
+impl Request {
+    #[distributed_lock(
+            key = "{{{event}}}:{self.id}:{self.region()}:{empty}:{NAME:raw}",
+            lease = lease,
+            using = client()
+        )]
+    async fn assert_keys(&self, event: &str, empty: String) -> LockResult<()> {
+        for key in [
+            tairlock::key!("{{{event}}}:{self.id}:{self.region()}:{empty}:{NAME:raw}"),
+            tairlock_sync::key!("{{{event}}}:{self.id}:{self.region()}:{empty}:{NAME:raw}"),
+        ] {
+            assert_eq!(key.as_ref(), lease.key().as_bytes());
+        }
+        Ok(())
+    }
+}
+
+/// A key from `format!` named another lock than the attribute's, because a value had a colon.
+#[tokio::test]
+async fn macro_builds_the_key_of_the_attribute() {
+    let request = Request { id: 7, pair: (1, 2), tags: Vec::new() };
+    request.assert_keys("lear-20:00", String::new()).await.unwrap();
+    assert_eq!(tairlock::key!("nightly").finish(), b"nightly");
+}

@@ -12,7 +12,7 @@ use std::{
 use tairlock_tidy::{files::root, optional::skip};
 
 /// The files below `src/` of both crates that have one source.
-const TWINS: [&str; 28] = [
+const TWINS: [&str; 29] = [
     "__private/once.rs",
     "__private/permits.rs",
     "__private/retry.rs",
@@ -28,6 +28,7 @@ const TWINS: [&str; 28] = [
     "client/resume.rs",
     "election/guard.rs",
     "election/mod.rs",
+    "key.rs",
     "lock/mod.rs",
     "lock/multi.rs",
     "lock/rw_lock.rs",

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use tairlock::{Client, Error, LockGuard, distributed_lock};
+use tairlock::{Client, Error, LockGuard, distributed_lock, key};
 use tokio::time::Instant;
 
 use super::{
@@ -180,14 +180,14 @@ async fn hand_over(guard: LockGuard) -> anyhow::Result<String> {
 }
 
 async fn take_over(client: &Client, job: u64, text: &str) -> anyhow::Result<LockGuard> {
-    Ok(client.lock(format!("lock:export:{job}")).resume(text).await?)
+    Ok(client.lock(key!("lock:export:{job}")).resume(text).await?)
 }
 
 /// A worker that follows the page's advice for a job that is redelivered or late.
 async fn finish_export(client: &Client, job: u64, text: &str) -> anyhow::Result<()> {
     let _guard = match take_over(client, job, text).await {
         Err(error) if error.downcast_ref().is_some_and(Error::is_lost) => {
-            let guard = client.lock(format!("lock:export:{job}")).acquire().await?;
+            let guard = client.lock(key!("lock:export:{job}")).acquire().await?;
             if outside::with_ledger(|ledger| ledger.effects.contains(&job)) {
                 return Ok(());
             }
@@ -204,7 +204,7 @@ fn moved_lock_meets_the_ordinary_events() {
         outside::time_out_as_told("docs/guide/locks.md", "give its requests timeouts");
         let mut texts = HashMap::new();
         for job in fleet.jobs() {
-            let guard = fleet.store.client().lock(format!("lock:export:{job}")).acquire().await;
+            let guard = fleet.store.client().lock(key!("lock:export:{job}")).acquire().await;
             texts.insert(job, hand_over(guard.unwrap()).await.unwrap());
         }
         fleet.serve(async |client, job| finish_export(&client, job, &texts[&job]).await).await;

@@ -13,7 +13,7 @@ use axum::{
     response::{IntoResponse as _, Response, Result},
     routing::{MethodRouter, post},
 };
-use tairlock::{Client, KeyBuilder, Lock, distributed_lock, run_once, testing::with_default};
+use tairlock::{Client, KeyBuilder, Lock, distributed_lock, key, run_once, testing::with_default};
 use tairlock_axum::{
     Idempotency, IdempotencyLayer, InvalidLockKey, LockKey, LockLayer, LockRejection, Locked,
     RequestHead, RequestOutcome, TairlockLayer, idempotency::ExecutionMark,
@@ -82,7 +82,7 @@ impl LockKey for Order {
     }
 
     fn key(&self) -> KeyBuilder {
-        KeyBuilder::new().literal("lock:order:").value(&self.0)
+        key!("lock:order:{self.0}")
     }
 
     fn options(lock: Lock) -> Lock {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
-use tairlock::{Client, KeyBuilder, optimistic_retry};
+use tairlock::{Client, key, optimistic_retry};
 
 use crate::recipes::payment::clock::SystemTime;
 
@@ -51,8 +51,8 @@ pub(crate) struct Request {
 
 impl Request {
     fn new(terms: &Terms) -> Self {
-        let key = KeyBuilder::new().literal("topup:").value(&terms.user).literal(":");
-        let reference = String::from_utf8_lossy(&key.value(&terms.id).finish()).into_owned();
+        let key = key!("topup:{terms.user}:{terms.id}");
+        let reference = String::from_utf8_lossy(key.as_ref()).into_owned();
         Self { reference, terms: terms.clone(), placed: SystemTime::now(), outcome: None }
     }
 
@@ -95,7 +95,7 @@ impl Requests {
     }
 
     async fn price(&self, terms: &Terms) -> Result<u64> {
-        let key = KeyBuilder::new().literal("price:").value(&terms.sku);
+        let key = key!("price:{terms.sku}");
         let listed = self.client.versioned::<u32>(key).read().await?;
         let each = listed.context(Invalid("there is no such item"))?.value;
         Ok(u64::from(each) * u64::from(terms.quantity))
