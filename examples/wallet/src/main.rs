@@ -28,10 +28,22 @@ pub(crate) fn main() -> Result<()> {
 /// Installs a logger that never blocks, because the thread that renews locks logs too.
 ///
 /// Keep the guard until the runtime has ended. tairlock warns of the work that this end cuts off.
-pub(crate) fn log_in_background() -> WorkerGuard {
-    let (log, flush) = tracing_appender::non_blocking(std::io::stdout());
+pub(crate) fn log_in_background() -> Flush {
+    let (log, guard) = tracing_appender::non_blocking(std::io::stdout());
     tracing_subscriber::fmt().with_writer(log).init();
-    flush
+    Flush(Some(guard))
+}
+
+/// Waits up to 2 s for the last lines. The guard alone can wait forever if nobody reads the log.
+pub(crate) struct Flush(Option<WorkerGuard>);
+
+impl Drop for Flush {
+    fn drop(&mut self) {
+        let guard = self.0.take();
+        let (done, flushed) = std::sync::mpsc::channel::<()>();
+        std::thread::spawn(move || drop((guard, done)));
+        _ = flushed.recv_timeout(Duration::from_secs(2));
+    }
 }
 
 #[tokio::main]

@@ -192,10 +192,11 @@ fn pages_and_examples_log_in_the_background() {
     let mut count = 0;
     for file in sources.iter().filter(|it| it.name() != "UPGRADING.md") {
         let lines: Vec<_> = file.text.lines().collect();
-        for pair in lines.windows(2).filter(|it| it[1].contains("tracing_subscriber::fmt")) {
+        for logger in lines.windows(3).filter(|it| it[1].contains("tracing_subscriber::fmt")) {
             count += 1;
-            let has_worker = pair[0].contains("flush) = tracing_appender::non_blocking(");
-            assert!(has_worker && pair[1].contains(".with_writer(log)"), "{}", file.path);
+            let has_worker = logger[0].contains("guard) = tracing_appender::non_blocking(");
+            assert!(has_worker && logger[1].contains(".with_writer(log)"), "{}", file.path);
+            assert!(logger[2].contains("Flush(Some(guard))"), "{}", file.path);
         }
     }
     assert!(count >= 5, "{count}");

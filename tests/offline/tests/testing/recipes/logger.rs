@@ -4,10 +4,11 @@
 //! `env-filter`, which any dependency can enable, it also did so without that variable.
 //! `fmt().init()` wrote on the lease thread, so locks expired while nobody read the log.
 
-use std::{env, future::pending, process::Command, sync::mpsc, thread};
+use std::{env, future::pending, process::Command, sync::mpsc, thread, time::Duration};
 
 use tairlock::{Client, LossReason, distributed_lock, testing::TestStore};
 use tokio::sync::oneshot;
+use tracing_appender::non_blocking::WorkerGuard;
 
 use crate::secs;
 
@@ -15,9 +16,22 @@ const PAGE: &str = include_str!("../../../../../docs/tutorial/running.md");
 const IS_SERVICE: &str = "LOGGER_IS_SERVICE";
 
 fn main() -> anyhow::Result<()> {
-    let (log, _flush) = tracing_appender::non_blocking(std::io::stdout());
+    let (log, guard) = tracing_appender::non_blocking(std::io::stdout());
     tracing_subscriber::fmt().with_writer(log).init();
+    let _flush = Flush(Some(guard));
     serve()
+}
+
+/// Waits up to 2 s for the last lines. The guard alone can wait forever if nobody reads the log.
+struct Flush(Option<WorkerGuard>);
+
+impl Drop for Flush {
+    fn drop(&mut self) {
+        let guard = self.0.take();
+        let (done, flushed) = mpsc::channel::<()>();
+        thread::spawn(move || drop((guard, done)));
+        _ = flushed.recv_timeout(Duration::from_secs(2));
+    }
 }
 
 /// Loses one lock while the output is blocked, and ends while a body holds another.
@@ -71,6 +85,31 @@ fn warnings_are_logged_without_blocking_and_to_the_end_whatever_rust_log_says() 
     }
     // `cargo tidy` compares only excerpts, and the page has a whole program.
     let start = PAGE.find("\nfn main()").expect("a `main` outside of the runtime");
-    let function = PAGE[start..].split_inclusive("\n}\n").next().unwrap();
-    assert!(include_str!("logger.rs").contains(function), "the page has another logger");
+    let logger: String = PAGE[start..].split_inclusive("\n}\n").take(2).collect();
+    assert!(include_str!("logger.rs").contains(&logger), "the page has another logger");
+}
+
+/// With a full queue, the appender's guard printed to the blocked output, and never returned.
+#[test]
+fn process_exits_although_nobody_reads_its_log() {
+    if env::var_os(IS_SERVICE).is_some() {
+        let (blocked, is_blocked) = mpsc::channel();
+        thread::spawn(move || {
+            std::mem::forget(std::io::stdout().lock());
+            _ = blocked.send(());
+            loop {
+                thread::park();
+            }
+        });
+        is_blocked.recv().unwrap();
+        let (mut log, guard) = tracing_appender::non_blocking(std::io::stdout());
+        while log.error_counter().dropped_lines() < 10_000 {
+            std::io::Write::write_all(&mut log, b"a line\n").unwrap();
+        }
+        drop(Flush(Some(guard)));
+        std::process::exit(7);
+    }
+    let mut service = Command::new(env::current_exe().unwrap());
+    service.args(["process_exits_although_nobody_reads_its_log", "--nocapture"]);
+    assert_eq!(service.env(IS_SERVICE, "1").output().unwrap().status.code(), Some(7));
 }
