@@ -104,7 +104,13 @@ impl Instance {
         match incident {
             "bank times out" | "outage of a run" => _ = store.run(self.pay("k", true)).await,
             "retry after a crash" => {
-                _ = store.run(Self::new(store, "never scraped").pay("k", true)).await;
+                // Without a name, the run is in the metrics of no instance.
+                let crashed = store.machine("never scraped").job::<()>("k");
+                let body = async |attempt: OnceAttempt| {
+                    attempt.mark_unknown();
+                    Err(Error::NoDefaultClient)
+                };
+                _ = store.run(crashed.run(body)).await;
                 _ = store.run(self.pay("k", false)).await;
             }
             "key vanishes" => {
