@@ -18,7 +18,8 @@ use tower_layer::Layer;
 use tower_service::Service;
 
 use crate::{
-    body::{BoxError, LockBody},
+    body::LockBody,
+    held_body::{BoxError, HeldBody},
     held_locks::SharedGuard,
     key::{LockKey, default_name, lock_for, lock_in_mode, one_of},
     layer_error::LayerError,
@@ -234,7 +235,7 @@ where
     A: Send + 'static,
     B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
 {
-    type Response = Response<LockBody<B>>;
+    type Response = Response<LockBody<HeldBody<B>>>;
     type Error = S::Error;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, S::Error>> + Send>>;
 
@@ -269,7 +270,7 @@ impl LockConfig {
         mut ready: S,
         request: Request<A>,
         begun: Option<Begun>,
-    ) -> Result<Response<LockBody<B>>, LayerError<S::Error>>
+    ) -> Result<Response<LockBody<HeldBody<B>>>, LayerError<S::Error>>
     where
         S: Service<Request<A>, Response = Response<B>>,
         B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
@@ -280,7 +281,7 @@ impl LockConfig {
         let mut request = Request::from_parts(parts, body);
         let Some(lock) = lock else {
             let response = ready.call(request).await.map_err(LayerError::Inner)?;
-            return Ok(response.map(LockBody::passthrough));
+            return Ok(response.map(HeldBody::free));
         };
         let acquired = SharedGuard::acquire(&lock).await;
         let name = name_of(&lock).unwrap_or(self.name);
@@ -296,10 +297,10 @@ impl LockConfig {
         let (response, locks) = owner.run(|| (), work).await?;
         let response = response.map_err(LayerError::Inner)?;
         match self.release_on {
-            ReleaseOn::ResponseBody => Ok(LockBody::hold(response, locks, ends_on_loss).await?),
+            ReleaseOn::ResponseBody => Ok(HeldBody::hold(response, locks, ends_on_loss).await?),
             ReleaseOn::ResponseHead => {
                 locks.release().await?;
-                Ok(response.map(LockBody::passthrough))
+                Ok(response.map(HeldBody::free))
             }
         }
     }

@@ -12,8 +12,9 @@ use tairlock::{__private::finish_on_cancel, Client};
 use tower_service::Service;
 
 use crate::{
-    body::{BoxError, LockBody},
+    body::LockBody,
     extracted::Extractors,
+    held_body::{BoxError, HeldBody},
     lock_owner::LockOwner,
     rejection_handler::LockRejection,
 };
@@ -39,7 +40,7 @@ where
     S::Error: Send + 'static,
     B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
 {
-    type Response = Response<LockBody<B>>;
+    type Response = Response<LockBody<HeldBody<B>>>;
     type Error = S::Error;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, S::Error>> + Send>>;
 
@@ -54,7 +55,7 @@ where
         Box::pin(async move {
             let serve = finish_on_cancel(|begun| async move {
                 let response = match owner.run(move || begun.mark(), work).await {
-                    Ok((response, locks)) => LockBody::hold(response?, locks, true).await,
+                    Ok((response, locks)) => HeldBody::hold(response?, locks, true).await,
                     Err(error) => Err(error),
                 };
                 Ok(response.unwrap_or_else(|error| {
