@@ -31,7 +31,9 @@ proptest! {
         prop_assert_eq!(response == Ok(Response::Granted), votes >= needed);
         prop_assert!(votes >= needed || servers.holders("own") == 0, "a key was left");
         prop_assert_eq!(servers.holders("other"), others);
-        prop_assert!(response != Ok(Response::Busy) || others > 0, "a fault is reported as busy");
+        let working = servers.links.iter().filter(|&&link| link == Link::Up).count();
+        let is_busy = response.is_ok() && votes < needed;
+        prop_assert!(!is_busy || (others > 0 && working >= needed), "a fault is reported as busy");
         prop_assert!(response.is_ok() || servers.links.iter().any(|&link| link != Link::Up));
     }
 }

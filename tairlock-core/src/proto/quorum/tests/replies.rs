@@ -175,9 +175,10 @@ fn member_that_got_no_acquire_is_not_busy() {
 }
 
 #[test]
-fn acknowledgement_after_a_lost_vote_is_no_failure() {
+fn member_that_acknowledges_late_is_asked_before_the_lock_is_busy() {
     let mut round = Round::with_unacked(&acquire("a"), Some("earlier"));
     round.replies([Ok(Response::Busy), silence(), Ok(Response::Released)]);
+    round.reply(2, Ok(Response::Busy));
     round.reply(1, silence());
     assert_eq!(round.output, Some(Ok(Response::Busy.except_on(MemberSet::of([1])))));
 }
@@ -389,7 +390,7 @@ fn failing_member_is_counted_when_its_vote_is_needed() {
 
 #[test]
 fn withdrawn_acquire_is_not_sent_during_the_rollback() {
-    let quorum = Quorum::new(3, Some(3)).unwrap();
+    let quorum = Quorum::new(3, None).unwrap();
     let request = QuorumRequest::new(&acquire("a"), quorum, TIMEOUT, UnackedReleases::none(quorum));
     let mut round = Round::start(request.awaiting([Awaited::IfConnected; 3].into_iter()));
     let id = round.request.on_connecting();
@@ -397,6 +398,33 @@ fn withdrawn_acquire_is_not_sent_during_the_rollback() {
     assert!(!round.request.on_connected(id));
     round.reply(0, Ok(Response::Released));
     assert_eq!(round.output, Some(Ok(Response::Busy)));
+}
+
+#[test]
+fn split_vote_waits_only_for_a_member_that_works() {
+    for (awaited, waits) in [(Awaited::Always, true), (Awaited::Never, false)] {
+        let (mut round, _) = Round::beside(&acquire("a"), awaited, false);
+        round.replies([Ok(Response::Granted), Ok(Response::Busy)]);
+        let rolls_back = round.open.iter().any(|it| matches!(it.2, Op::Release { .. }));
+        assert_eq!(rolls_back, !waits, "{awaited:?}");
+    }
+}
+
+#[test]
+fn lock_is_not_busy_while_a_majority_fails() {
+    for awaited in [Awaited::Always, Awaited::Never] {
+        let (mut round, _) = Round::beside(&acquire("a"), awaited, false);
+        let down = |address| {
+            Err(BackendError::new(BackendErrorKind::Unreachable, "down").at_address(address))
+        };
+        round.replies([Ok(Response::Busy), down("b:1")]);
+        round.now = at(99);
+        round.poll();
+        round.reply(2, down("c:1"));
+        let error = round.output.unwrap().unwrap_err();
+        assert_eq!(error.kind(), BackendErrorKind::NoQuorum);
+        assert!(["b:1", "c:1"].iter().all(|it| error.to_string().contains(it)), "{error}");
+    }
 }
 
 #[test]
