@@ -66,6 +66,8 @@ pub enum Response {
     },
     /// Acquire: another client holds the lock.
     Busy,
+    /// Acquire on a quorum: some members have granted, and were rolled back. These have not.
+    Split(MemberSet),
     /// [`Op::Enter`](super::Op::Enter): the token waits in the server's queue.
     Queued {
         /// The number of waiters ahead.

@@ -25,6 +25,7 @@ for_each_driver!(
     server_restarted_empty_is_rejoined,
     many_leases_rejoin_a_server_that_restarted_empty,
     racing_clients_never_hold_together,
+    one_of_the_callers_that_split_the_votes_gets_the_lock,
     acquire_without_a_majority_leaves_nothing,
     lost_majority_loses_the_lease,
     duplicate_server_is_refused,
@@ -327,4 +328,25 @@ fn client_builds_without_a_minority(driver: &dyn Driver) {
         Some(BackendErrorKind::NoQuorum),
         "{error}"
     );
+}
+
+fn one_of_the_callers_that_split_the_votes_gets_the_lock(driver: &dyn Driver) {
+    let servers = [(); 4].map(|()| Server::redis7().start().expect("a server"));
+    let connect =
+        || crate::patient(driver, Endpoint::Quorum(servers.iter().map(Server::url).collect()));
+    let clients = [connect(), connect(), connect()];
+    let start = std::sync::Barrier::new(clients.len());
+    for job in 0..100 {
+        let options = LockOptions::new(format!("job:{job}")).ttl(300_000).wait(0);
+        let results = thread::scope(|scope| {
+            let calls = clients.each_ref().map(|client| {
+                scope.spawn(|| {
+                    start.wait();
+                    client.acquire(&options)
+                })
+            });
+            calls.map(|call| call.join().expect("no panic"))
+        });
+        assert_eq!(results.iter().flatten().count(), 1, "job {job}");
+    }
 }

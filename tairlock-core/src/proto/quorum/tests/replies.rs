@@ -132,7 +132,8 @@ fn rollback_waits_only_for_members_that_granted() {
     let timeouts: Vec<_> = round.open.iter().map(|open| open.3).collect();
     assert_eq!(timeouts, [TIMEOUT / 3; 2]);
     round.reply(0, Ok(Response::Released));
-    assert_eq!(round.output, Some(Ok(Response::Busy.except_on(MemberSet::of([2])))));
+    let split = Response::Split(MemberSet::of([1, 2]));
+    assert_eq!(round.output, Some(Ok(split.except_on(MemberSet::of([2])))));
 }
 
 #[test]
@@ -397,7 +398,7 @@ fn withdrawn_acquire_is_not_sent_during_the_rollback() {
     round.replies([Ok(Response::Granted), Ok(Response::Busy)]);
     assert!(!round.request.on_connected(id));
     round.reply(0, Ok(Response::Released));
-    assert_eq!(round.output, Some(Ok(Response::Busy)));
+    assert_eq!(round.output, Some(Ok(Response::Split(MemberSet::of([1, 2])))));
 }
 
 #[test]
