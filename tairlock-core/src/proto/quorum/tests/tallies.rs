@@ -116,8 +116,10 @@ fn resumption_needs_a_majority() {
         let ttl = crate::Ttl::DEFAULT;
         let [detached, token] = ["own", "next"].map(Token::from_bytes);
         let reply = members.start().request(&Op::Resume { key: key(), detached, token, ttl });
+        // Afterwards, only the silent members can still have the old token.
+        let after = Members { own: 0, empty: members.empty + members.own, ..members };
         let expected =
-            members.is_majority(members.own).then_some(Response::Renewed).or(members.loss());
+            members.is_majority(members.own).then_some(Response::Renewed).or(after.loss());
         assert_eq!(decided(Response::split(reply).0), expected, "{members:?}");
     }
 }
