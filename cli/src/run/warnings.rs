@@ -1,4 +1,4 @@
-//! The library's warnings about replicas and eviction, as messages. The command line has no log.
+//! The library's warnings about replicas, eviction and quorums, as messages. The command line has no log.
 
 use std::{fmt, sync::Once};
 
@@ -16,10 +16,15 @@ pub(super) fn listen() {
     _ = tracing::subscriber::set_global_default(Listener { unprotected: Once::new() });
 }
 
-/// Takes the warnings that name a `server`, with a `cause` or what it `evicts`, and no span.
+/// Takes the warnings that name a `server`, with a `cause` or what it `evicts`, or as a member.
 struct Listener {
     /// The library warns of each primary of a cluster that cannot wait, and one line is enough.
     unprotected: Once,
+}
+
+/// Returns whether it is the warning that a member of a quorum does not vote.
+fn is_of_member(metadata: &Metadata<'_>) -> bool {
+    metadata.module_path().is_some_and(|path| path.ends_with("::quorum"))
 }
 
 impl Subscriber for Listener {
@@ -28,12 +33,16 @@ impl Subscriber for Listener {
         metadata.is_event()
             && (metadata.target(), *metadata.level()) == ("tairlock", Level::WARN)
             && has("server")
-            && (has("cause") || has("evicts"))
+            && (has("cause") || has("evicts") || is_of_member(metadata))
     }
 
     fn event(&self, event: &Event<'_>) {
         let mut warning = Warning::default();
         event.record(&mut warning);
+        if is_of_member(event.metadata()) {
+            let Warning { server, error, .. } = warning;
+            return report(&format!("{server} does not vote: {error}; run `tairlock doctor`"));
+        }
         match warning.remedy {
             Some(_) => report(&warning.to_string()),
             None => self.unprotected.call_once(|| report(&warning.to_string())),
@@ -59,6 +68,7 @@ impl Subscriber for Listener {
 struct Warning {
     server: String,
     cause: String,
+    error: String,
     evicts: Option<String>,
     /// A server without replicas has none.
     remedy: Option<String>,
@@ -75,12 +85,16 @@ impl Visit for Warning {
         }
     }
 
-    fn record_debug(&mut self, _: &Field, _: &dyn fmt::Debug) {}
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        if field.name() == "error" {
+            self.error = in_flags(&format!("{value:?}"));
+        }
+    }
 }
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { server, cause, evicts, remedy } = self;
+        let Self { server, cause, evicts, remedy, .. } = self;
         match (remedy, evicts) {
             (Some(remedy), Some(keys)) => {
                 write!(f, "{server} can evict {keys}, and once it does, `run` fails; {remedy}")

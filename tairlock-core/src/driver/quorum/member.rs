@@ -116,6 +116,12 @@ impl Member {
         }));
     }
 
+    /// Records that the client has started without this member.
+    pub(super) fn on_start_without(&self, error: &BackendError) {
+        let change = lock(&self.health).on_start_without(error, self.io.now());
+        self.report(change);
+    }
+
     fn report(&self, change: Option<HealthChange>) {
         match change {
             Some(HealthChange::Stopped(error)) => MemberTelemetry::stopped(&self.address, &error),

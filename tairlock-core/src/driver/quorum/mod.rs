@@ -77,14 +77,18 @@ impl Backend for QuorumBackend {
             let members = &self.0;
             let connecting = members.all.iter().map(|member| member.backend.ensure_connected());
             let connected = members.all.iter().zip(join_all(connecting.collect()).await);
-            let errors: Vec<BackendError> = connected
-                .filter_map(|(member, outcome)| Some(outcome.err()?.at_address(&member.address)))
-                .collect();
+            let (failed, errors): (Vec<_>, Vec<BackendError>) = connected
+                .filter_map(|(it, outcome)| Some((it, outcome.err()?.at_address(&it.address))))
+                .unzip();
             // A wrong configuration stays wrong, but a member that is away may come back.
-            match errors.iter().find(|error| error.kind() == BackendErrorKind::Config) {
-                Some(error) => Err(error.clone()),
-                None => members.quorum.tolerates(&errors),
+            if let Some(error) = errors.iter().find(|it| it.kind() == BackendErrorKind::Config) {
+                return Err(error.clone());
             }
+            members.quorum.tolerates(&errors)?;
+            for (member, error) in failed.iter().zip(&errors) {
+                member.on_start_without(error);
+            }
+            Ok(())
         })
     }
 

@@ -159,6 +159,22 @@ impl MemberHealth {
         self.on_failure(Proof::Reply, error, sent, now)
     }
 
+    /// Records that the client has started without this member. That counts at once, because a
+    /// short program ends before any fault has lasted.
+    pub(crate) fn on_start_without(
+        &mut self,
+        error: &BackendError,
+        now: Timestamp,
+    ) -> Option<HealthChange> {
+        self.faults[Proof::Reply as usize] = Some(Fault {
+            first_sent: now,
+            first_failed: now,
+            is_lasting: true,
+            lacks_connection: true,
+        });
+        self.on_failure(Proof::Reply, error, now, now)
+    }
+
     /// Records the member's reply to `op`, which began at `sent`.
     pub(crate) fn on_reply(
         &mut self,

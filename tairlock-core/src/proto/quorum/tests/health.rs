@@ -44,6 +44,17 @@ fn refusal(code: &str) -> Reply {
 }
 
 #[test]
+fn member_that_fails_at_the_start_is_reported_at_once() {
+    let mut member = Watched::default();
+    let error = BackendError::new(BackendErrorKind::Unreachable, "down");
+    let change = member.health.on_start_without(&error, member.now);
+    assert_eq!(change, Some(HealthChange::Stopped(error.clone())));
+    assert_eq!(member.health.on_start_without(&error, member.now), None);
+    member.play(200, &works());
+    assert_eq!(member.log, [(100, false)]);
+}
+
+#[test]
 fn lasting_fault_is_reported_once_and_so_is_its_end() {
     let missing = || Ok(Response::KeyMissing);
     let renewed = || (renew("a"), Ok(Response::Batch(vec![Ok(Response::Renewed)])));
