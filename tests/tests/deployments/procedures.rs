@@ -181,3 +181,34 @@ fn quorum_that_changes_by_one_server_in_each_rollout_has_one_holder() -> anyhow:
     }
     Ok(())
 }
+
+#[test]
+fn second_rollout_waits_for_finished_jobs_and_detached_leases() -> anyhow::Result<()> {
+    let start = |name| (name, Server::redis7().start().expect("a server"));
+    let servers: BTreeMap<_, _> = "ABCD".chars().map(start).collect();
+    let [old, both, new] = ["ABC", "ABCD", "ABD"].map(|list| {
+        let builder = Client::builder().quorum(list.chars().map(|name| servers[&name].url()));
+        builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT).build().expect(list)
+    });
+    // Leaves a job and a lease behind, while another caller's vote occupies one server.
+    let leave = |client: &Client, name: &str, occupied: char| -> anyhow::Result<[String; 2]> {
+        let keys = ["job", "lease"].map(|kind| format!("{kind} {name} {occupied}"));
+        let mut link = servers[&occupied].cli();
+        cmd("MSET").arg((&keys[0], "a vote", &keys[1], "a vote")).exec(&mut link)?;
+        _ = client.lock(&keys[0]).min_hold(TTL).acquire()?.release()?;
+        _ = client.lock(&keys[1]).ttl(TTL).acquire()?.detach()?;
+        cmd("DEL").arg(&keys).exec(&mut link)?;
+        Ok(keys)
+    };
+    for key in leave(&old, "before the first rollout", 'A')? {
+        assert!(both.lock(&key).try_acquire()?.is_none(), "{key}");
+        assert!(new.lock(&key).try_acquire()?.is_some(), "{key} is safe without the wait");
+    }
+    // After the wait, only the grants of the four servers are left.
+    for occupied in "ABCD".chars() {
+        for key in leave(&both, "between the rollouts", occupied)? {
+            assert!(new.lock(&key).try_acquire()?.is_none(), "{key}");
+        }
+    }
+    Ok(())
+}
