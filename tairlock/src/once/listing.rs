@@ -73,9 +73,9 @@ impl Client {
     ///
     /// # async fn overwrite_file(_: &str) -> anyhow::Result<()> { Ok(()) }
     /// #[run_once(key = "export:{name}", keep = "7d", rerun_unknown = true, attempt = attempt)]
-    /// async fn export(name: &str) -> anyhow::Result<()> {
+    /// async fn export(name: String) -> anyhow::Result<()> {
     ///     attempt.mark_unknown(); // After an error, the next sweep finds the export.
-    ///     overwrite_file(name).await // This is safe to repeat.
+    ///     overwrite_file(&name).await // This is safe to repeat.
     /// }
     ///
     /// # #[tokio::main] async fn main() -> anyhow::Result<()> {
