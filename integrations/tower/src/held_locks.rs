@@ -79,8 +79,13 @@ impl HeldLocks {
             }
             if let Poll::Ready(error) = watched.poll_stalled(cx) { Some(error) } else { None }
         })?;
-        self.0.iter().for_each(WatchedGuard::linger);
+        self.linger();
         Some(error)
+    }
+
+    /// Lets a drop leave the exclusive locks busy for a moment, so that a last write can land.
+    pub(crate) fn linger(&self) {
+        self.0.iter().for_each(WatchedGuard::linger);
     }
 
     pub(crate) fn on_progress(&mut self) {

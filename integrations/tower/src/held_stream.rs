@@ -19,6 +19,7 @@ pub struct HeldStream<B>(Arc<Mutex<Shared<B>>>);
 struct Shared<B> {
     phase: Phase<B>,
     ends_on_loss: bool,
+    /// The server's task, while the body is at work on its next chunk.
     reader: Option<Waker>,
     watchdog: Option<Waker>,
 }
@@ -81,6 +82,7 @@ impl<B> HeldStream<B> {
             } else {
                 shared.reader = Some(cx.waker().clone());
                 if let Some(item) = ready!(next(body.as_mut(), cx)) {
+                    shared.reader = None;
                     locks.on_progress();
                     return Poll::Ready(Some(item));
                 }
@@ -115,6 +117,10 @@ impl<B> Shared<B> {
 
 impl<B> Drop for Shared<B> {
     fn drop(&mut self) {
+        // The client has hung up while the body awaits a write, which may still land.
+        if let (Phase::Flowing { locks, .. }, Some(_)) = (&self.phase, &self.reader) {
+            locks.linger();
+        }
         self.watchdog.take().into_iter().for_each(Waker::wake);
     }
 }
