@@ -8,11 +8,15 @@
 
 use std::{cell::RefCell, marker::PhantomData, slice, sync::Arc};
 
-use super::{effects::with_unknown_outcome, retried::RetriedConflicts};
+use super::{
+    effects::{run_depth, with_unknown_outcome},
+    retried::RetriedConflicts,
+};
 use crate::{ConfigError, Error, Key};
 
 thread_local! {
-    static RUNNING: RefCell<Vec<Update>> = const { RefCell::new(Vec::new()) };
+    /// Each update, with the number of runs around it.
+    static RUNNING: RefCell<Vec<(Update, usize)>> = const { RefCell::new(Vec::new()) };
 }
 
 /// The body of an update, or of a function that is repeated on a conflict. The default is that of
@@ -72,7 +76,7 @@ impl Body {
     }
 
     fn of_keys(client: usize, keys: Keys, max_attempts: u32) -> Result<Self, Error> {
-        let shared_key = |outer: &Update| {
+        let shared_key = |(outer, _): &(Update, usize)| {
             let is_shared = |key: &&Key| outer.client == client && outer.keys.contains(key);
             keys.as_slice().iter().find(is_shared).cloned()
         };
@@ -117,11 +121,12 @@ impl Body {
 /// Checks that the caller, which is about to write `key` through `client`, is no body of an update
 /// that may run again.
 ///
-/// Another client may write the update's own value, which is how a test causes a conflict.
+/// A run inside that body may write, because it is not repeated. Another client may write the
+/// update's own value, which is how a test causes a conflict.
 pub(crate) fn check_not_repeated(client: usize, key: &Key) -> Result<(), ConfigError> {
-    let repeats = |outer: &Update| {
+    let repeats = |(outer, runs): &(Update, usize)| {
         let is_rival = outer.client != client && outer.keys.contains(key);
-        outer.may_run_again && !is_rival
+        outer.may_run_again && !is_rival && run_depth() == *runs
     };
     match RUNNING.try_with(|all| all.borrow().iter().any(repeats)) {
         Ok(true) => Err(ConfigError::WriteInsideUpdate { key: key.to_string() }),
@@ -136,7 +141,7 @@ struct Scope(PhantomData<*const ()>);
 
 impl Scope {
     fn enter(update: Update) -> Option<Self> {
-        RUNNING.try_with(|running| running.borrow_mut().push(update)).ok()?;
+        RUNNING.try_with(|running| running.borrow_mut().push((update, run_depth()))).ok()?;
         Some(Self(PhantomData))
     }
 }

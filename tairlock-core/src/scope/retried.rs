@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use super::reentrancy::for_each_held;
+use super::{effects::run_depth, reentrancy::for_each_held};
 use crate::{ConfigError, Key, Lease};
 
 thread_local! {
@@ -99,8 +99,10 @@ pub(super) fn note_error(is_conflict: bool) {
 pub(super) fn note_commit() {
     _ = POLLED.try_with(|all| {
         for each in all.borrow().iter() {
+            // A run inside the attempt is not repeated, and neither is its write.
+            let is_repeated = run_depth() <= each.0.0.len();
             each.with_attempt(|it| {
-                it.commits += 1;
+                it.commits += usize::from(is_repeated);
                 it.ends_in_conflict = false;
             });
         }

@@ -183,3 +183,36 @@ macro_rules! repeated_writes {
 
 repeated_writes!(asynchronous, tairlock, #[tokio::test], [async], [.await]);
 repeated_writes!(blocking, tairlock_sync, #[test], [], []);
+
+#[tokio::test]
+async fn run_inside_a_body_may_write_because_it_is_not_repeated() {
+    #[tairlock::run_once(key = "bonus:{id}", keep = "24h", on_error = unknown, using = client)]
+    async fn bonus(client: Client, id: u8) -> LockResult {
+        client
+            .versioned::<u64>("points")
+            .update_or(0, |points| {
+                *points += 10;
+                Ok(())
+            })
+            .await
+    }
+    #[optimistic_retry(key = "order", default = 0, using = client)]
+    async fn keyed(#[value] n: &mut u64, client: &Client) -> LockResult {
+        *n += 1;
+        bonus(client.clone(), 1).await
+    }
+    #[optimistic_retry]
+    async fn keyless(client: &Client, runs: &mut u64) -> LockResult<u64> {
+        bonus(client.clone(), 2).await?;
+        let order = client.versioned::<u64>("order");
+        let version = order.read().await?.unwrap().version;
+        *runs += 1;
+        order.compare_and_set(&2, version + 2 - *runs).await
+    }
+    let store = tairlock::testing::TestStore::new();
+    let client = store.client();
+    store.inject(tairlock::testing::Fault::conflict().on("order").times(1));
+    store.run(keyed(&client)).await.unwrap();
+    store.run(keyless(&client, &mut 0)).await.unwrap();
+    assert_eq!(client.versioned::<u64>("points").read().await.unwrap().unwrap().value, 20);
+}
