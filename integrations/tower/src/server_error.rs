@@ -1,15 +1,17 @@
-//! The log of rejections with status 500, which no code of the application may ever see.
+//! The log of rejections with status 500 or from a full server, which no code of the application may ever see.
 
 use std::{hash::Hash, mem::discriminant};
 
 use http::StatusCode;
-use tairlock::{__private::log_failed_request, BackendError, ConfigError, Error};
+use tairlock::{__private::log_failed_request, BackendError, BackendErrorKind, ConfigError, Error};
 
 use crate::{problem::Problem, rejection::Rejection};
 
-/// Logs the cause of `rejection` if it is a server error, once for each `name` and kind of error.
+/// Logs the cause of `rejection` if it needs a person, once for each `name` and kind of error.
 pub(crate) fn log_server_error(name: Option<&'static str>, rejection: &Rejection) {
-    if Problem::from_rejection(rejection).status == StatusCode::INTERNAL_SERVER_ERROR {
+    let is_full = matches!(rejection, Rejection::Lock(error)
+        if error.backend_error().is_some_and(|it| it.kind() == BackendErrorKind::OutOfMemory));
+    if is_full || Problem::from_rejection(rejection).status == StatusCode::INTERNAL_SERVER_ERROR {
         log_failed_request(name, kind(rejection), || cause(rejection));
     }
 }
@@ -46,7 +48,7 @@ fn cause(rejection: &Rejection) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tairlock::{BackendErrorKind, Key, Operation};
+    use tairlock::{Key, Operation};
 
     use super::*;
 

@@ -7,8 +7,9 @@ use crate::{BackendError, BackendErrorKind, time::Timestamp};
 
 /// The ways out of a refusal.
 pub(crate) const EVICTION_REMEDY: &str = "move any cache to another server and set \
-    `maxmemory-policy noeviction`, or accept lost locks and repeated work by \
-    `accept_eviction(true)` (TAIRLOCK_ACCEPT_EVICTION=1)";
+    `maxmemory-policy noeviction`; work whose record is already gone then runs again, so first stop \
+    the retries of old jobs and requests; or accept lost locks and repeated work by \
+    `accept_eviction(true)` (with `from_env` or the command line: TAIRLOCK_ACCEPT_EVICTION=1)";
 
 /// The keys that a full server evicts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +48,10 @@ pub enum Missing {
     /// The record of a run, which would begin.
     Record,
     /// A value, whose default would take its place.
-    Value,
+    Value {
+        /// Whether it may have had an expiry.
+        may_expire: bool,
+    },
 }
 
 /// Refuses what rests on a missing key, once the server has evicted keys.
@@ -109,12 +113,16 @@ impl Eviction {
         let doubt = match missing {
             // After that time, the holder of an evicted lock knows that it has lost it.
             Missing::Lock(ttl) if self.evicted_at.is_some_and(|at| now.since(at) < ttl) => {
-                "for one TTL a free lock may still have a holder"
+                "a free lock may still have a holder, for one TTL after this client has learned of it"
             }
             Missing::Record if evicted > 0 && victims != Victims::None => {
                 "work without a record may have been done"
             }
-            Missing::Value if evicted > 0 && victims == Victims::All => {
+            Missing::Value { may_expire }
+                if evicted > 0
+                    && (victims == Victims::All
+                        || (may_expire && victims == Victims::Expiring)) =>
+            {
                 "the default may replace a value that was evicted"
             }
             _ => return Ok(()),
@@ -141,7 +149,8 @@ mod tests {
 
     /// Returns whether a lock, a record and a value are refused.
     fn refusals(eviction: &Eviction, millis: u64) -> [bool; 3] {
-        [LOCK, Missing::Record, Missing::Value].map(|it| eviction.check(it, at(millis)).is_err())
+        [LOCK, Missing::Record, Missing::Value { may_expire: false }]
+            .map(|it| eviction.check(it, at(millis)).is_err())
     }
 
     #[test]

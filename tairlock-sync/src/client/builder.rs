@@ -205,7 +205,7 @@ impl ClientBuilder {
     /// A missing key proves nothing on such a server, so by default it counts as
     /// [full](crate::BackendErrorKind::OutOfMemory). Grants fail until one TTL after its last
     /// eviction. New runs fail until its `maxmemory-policy` is `noeviction`, and so does a value's
-    /// `default` under `allkeys-*`. Renewals, releases and replays go on.
+    /// `default` if the policy can evict it. Renewals, releases and replays go on.
     ///
     /// With `true`, a lock can have two holders, finished work can run again, and a value can fall
     /// back to its default.

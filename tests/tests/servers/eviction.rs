@@ -22,6 +22,7 @@ for_each_driver!(
     grants_resume_after_a_ttl_and_runs_after_the_repair,
     held_locks_and_stored_results_outlast_the_eviction_of_others,
     default_replaces_no_evicted_value,
+    volatile_policy_stops_only_the_default_of_a_value_that_expires,
     server_that_hides_its_eviction_or_is_accepted_is_not_refused,
 );
 
@@ -173,6 +174,23 @@ fn held_locks_and_stored_results_outlast_the_eviction_of_others(driver: &dyn Dri
     assert_eq!(guard.release().expect("a release"), ReleaseOutcome::Released);
     assert_eq!(run(&*client, "job", b"second").expect("a replay"), Some(b"first".to_vec()));
     push(&*client, "v").expect("an update of a stored value");
+}
+
+fn volatile_policy_stops_only_the_default_of_a_value_that_expires(driver: &dyn Driver) {
+    let server = server("volatile-lru");
+    let client = patient_client_at(driver, server.url());
+    let expiry = tairlock::Expiry::After(Duration::from_millis(LONG));
+    let cart = client.value(&ValueOptions { expiry, ..ValueOptions::new("cart") });
+    let add = || {
+        cart.update_or(b"", &mut |items| {
+            items.push(b'x');
+            Ok(())
+        })
+    };
+    add().expect("nothing has been evicted");
+    server.evict_all("volatile-lru");
+    assert_refused(add(), "default");
+    push(&*client, "stock").expect("a value without an expiry");
 }
 
 fn default_replaces_no_evicted_value(driver: &dyn Driver) {

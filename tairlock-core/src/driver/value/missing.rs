@@ -1,7 +1,7 @@
 //! The check that a value's default takes the place of no evicted value.
 
 use crate::{
-    BackendError,
+    BackendError, Expiry,
     driver::client::ClientCore,
     op::{Op, Response},
     proto::Missing,
@@ -13,8 +13,9 @@ pub(super) fn check_default(
     client: &ClientCore,
     request: &ValueRequest,
 ) -> Result<(), BackendError> {
+    let may_expire = matches!(request.expiry, Expiry::After(_) | Expiry::Keep);
     match request.default {
-        Some(_) => client.backend.check_missing(&request.key, Missing::Value),
+        Some(_) => client.backend.check_missing(&request.key, Missing::Value { may_expire }),
         None => Ok(()),
     }
 }
