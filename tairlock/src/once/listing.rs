@@ -84,7 +84,7 @@ impl Client {
     /// while let Some(page) = exports.next_page().await? {
     ///     for run in page {
     ///         let name = KeyBuilder::decode_value(str::from_utf8(&run.key()["export:".len()..])?);
-    ///         if let Err(error) = export(&name).await {
+    ///         if let Err(error) = export(name.clone()).await {
     ///             eprintln!("{name} is left for the next sweep: {error}");
     ///         }
     ///     }
