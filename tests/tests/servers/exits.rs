@@ -86,6 +86,15 @@ fn exit_leaves_the_key_for_its_min_hold() {
 }
 
 #[test]
+fn body_that_the_exit_cancels_keeps_its_key_for_two_seconds() {
+    let servers = [server()];
+    keys_after(&servers, TOKIO[0], "lingering", "running-task");
+    // On a busy machine the key may have expired, which the server reports as -2.
+    let left: i64 = servers[0].cli().pttl("k").expect("PTTL");
+    assert!(left <= 2_000 && left != -1, "{left} ms of a TTL of 3,600 s");
+}
+
+#[test]
 fn finishing_body_keeps_its_keys_only_if_the_exit_cuts_it_off() {
     let servers = [server()];
     for runtime in [TOKIO, OTHERS].concat() {

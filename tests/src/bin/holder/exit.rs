@@ -131,6 +131,7 @@ impl Job {
                 return self.work().await;
             }
             "attribute" => return self.under_attribute().await,
+            "lingering" => return self.lingering().await,
             "once" => return self.once().await,
             "finish" => return self.finishing().await,
             "finish-once" => return self.finishing_once().await,
@@ -140,11 +141,16 @@ impl Job {
     }
 
     #[distributed_lock(key = "k", using = self.client, ttl = TTL)]
+    async fn lingering(self) -> Result<(), Error> {
+        self.work().await
+    }
+
+    #[distributed_lock(key = "k", using = self.client, ttl = TTL, on_cancel = drop)]
     async fn under_attribute(self) -> Result<(), Error> {
         self.work().await
     }
 
-    #[run_once(key = "k", keep = "24h", on_error = retry, using = self.client, ttl = TTL)]
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = self.client, ttl = TTL, on_cancel = drop)]
     async fn once(self) -> Result<(), Error> {
         self.work().await
     }
@@ -160,8 +166,7 @@ impl Job {
         keep = "24h",
         on_error = retry,
         using = self.client,
-        ttl = TTL,
-        on_cancel = finish
+        ttl = TTL
     )]
     #[distributed_lock(key = "k2", using = self.client, ttl = TTL)]
     async fn finishing_once(self) -> Result<(), Error> {
