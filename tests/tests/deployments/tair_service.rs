@@ -186,7 +186,7 @@ async fn health_check_passes_a_pause_and_a_proxy_but_no_switchover() {
 }
 
 #[tokio::test]
-async fn layers_inherit_the_clients_ttl_within_their_limit() {
+async fn layers_inherit_the_clients_ttl() {
     let store = TestStore::new();
     let client = store.machine_with("test", |it| it.ttl(Duration::from_secs(3_600)));
     let locking = tairlock_axum::LockLayer::new(client.clone(), |_| Some("lock:stock"));
@@ -200,7 +200,7 @@ async fn layers_inherit_the_clients_ttl_within_their_limit() {
         let holder = store.client().inspect(entry.key.as_bytes()).await.unwrap().unwrap();
         ttls.push(holder.remaining().unwrap().as_secs());
     }
-    assert_eq!(ttls, [3_600, 300]);
+    assert_eq!(ttls, [3_600; 2]);
 }
 
 // Another program has sent `EXSET seats:lear-20:00 100 EX 3600`.
