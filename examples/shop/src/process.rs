@@ -13,6 +13,7 @@ use tracing_appender::non_blocking::WorkerGuard;
 /// Logs to standard error without blocking, because the thread that renews locks logs too.
 ///
 /// Keep the guard until the runtime has ended. tairlock warns of the work that this end cuts off.
+#[must_use]
 pub fn log_in_background() -> Flush {
     let (log, guard) = tracing_appender::non_blocking(std::io::stderr());
     tracing_subscriber::fmt().with_writer(log).init();

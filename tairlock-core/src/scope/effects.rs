@@ -73,13 +73,6 @@ fn update_own_run<T>(change: impl FnOnce(&mut Effects) -> T) -> Option<T> {
     Some(runs().first()?.with_effects(change))
 }
 
-/// Returns the number of runs that are being polled.
-pub(super) fn run_depth() -> usize {
-    let mut depth = 0;
-    for_each_held(|lease| depth += usize::from(lease.with_effects(|effects| effects.is_run)));
-    depth
-}
-
 /// Returns the leases of the runs that are being polled, the innermost first.
 fn runs() -> Vec<Lease> {
     let mut runs = Vec::new();

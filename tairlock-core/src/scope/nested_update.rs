@@ -8,10 +8,7 @@
 
 use std::{cell::RefCell, marker::PhantomData, slice, sync::Arc};
 
-use super::{
-    effects::{run_depth, with_unknown_outcome},
-    retried::RetriedConflicts,
-};
+use super::{effects::with_unknown_outcome, reentrancy::run_depth, retried::RetriedConflicts};
 use crate::{ConfigError, Error, Key};
 
 thread_local! {

@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use super::{effects::run_depth, reentrancy::for_each_held};
+use super::reentrancy::{for_each_held, run_depth};
 use crate::{ConfigError, Key, Lease};
 
 thread_local! {

@@ -70,9 +70,9 @@ impl Client {
     ///
     /// # fn overwrite_file(_: &str) -> anyhow::Result<()> { Ok(()) }
     /// #[run_once(key = "export:{name}", keep = "7d", rerun_unknown = true, attempt = attempt)]
-    /// fn export(name: &str) -> anyhow::Result<()> {
+    /// fn export(name: String) -> anyhow::Result<()> {
     ///     attempt.mark_unknown(); // After an error, the next sweep finds the export.
-    ///     overwrite_file(name) // This is safe to repeat.
+    ///     overwrite_file(&name) // This is safe to repeat.
     /// }
     ///
     /// # fn main() -> anyhow::Result<()> {
@@ -81,7 +81,7 @@ impl Client {
     /// while let Some(page) = exports.next_page()? {
     ///     for run in page {
     ///         let name = KeyBuilder::decode_value(str::from_utf8(&run.key()["export:".len()..])?);
-    ///         if let Err(error) = export(&name) {
+    ///         if let Err(error) = export(name.clone()) {
     ///             eprintln!("{name} is left for the next sweep: {error}");
     ///         }
     ///     }
