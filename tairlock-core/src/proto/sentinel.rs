@@ -14,6 +14,10 @@ pub const SENTINEL_INTERVAL: Duration = Duration::from_secs(1);
 /// before would find nothing wrong with it.
 const MAX_AGE: Duration = SENTINEL_INTERVAL.saturating_mul(2);
 
+/// The time for which a disputed primary must fail each check. Otherwise: it stalls or restarts,
+/// the client follows a stray sentinel to an empty server, and its locks get second holders.
+pub const DISPUTE_PATIENCE: Duration = Duration::from_secs(10);
+
 /// The primary according to one sentinel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -39,6 +43,17 @@ pub enum PrimaryLookup {
     Wait(Timestamp),
 }
 
+/// A sentinel that names another primary than the one on which the client stays.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Dispute {
+    /// The sentinel's number.
+    pub sentinel: usize,
+    /// The server that it names.
+    pub named: Address,
+    /// The server that the client uses.
+    pub primary: Address,
+}
+
 /// The reports of all sentinels about one primary.
 ///
 /// Sentinels disagree while a failover spreads, and for as long as one of them is cut off together with the old
@@ -47,7 +62,7 @@ pub enum PrimaryLookup {
 ///
 /// Without a higher epoch, one sentinel is no proof. It may have restarted with an outdated file, and name a server that is empty
 /// and calls itself a primary: clients that followed it would be granted the locks that others hold. Such a change needs a second
-/// sentinel, or a present primary that fails its check.
+/// sentinel, or a present primary that fails its checks for [`DISPUTE_PATIENCE`].
 #[derive(Debug)]
 pub struct SentinelViews {
     name: String,
@@ -56,6 +71,14 @@ pub struct SentinelViews {
     primary: Option<PrimaryView>,
     /// Whether the driver is checking that server.
     is_checking: bool,
+    /// Since when that server has failed each check of the present dispute.
+    failing_since: Option<Timestamp>,
+    /// The primary that was left on the word of one sentinel, whose word is enough for the way back
+    /// too. Otherwise: that sentinel is corrected, new clients use the primary, and this one stays
+    /// on the stray's server, which passes every check.
+    left: Option<Address>,
+    /// Whether [`SentinelViews::take_dispute`] has returned the present dispute.
+    is_dispute_taken: bool,
     /// How long the first lookup waits for a majority, from the first answer on. If that began with the questions, a slow start
     /// would use it up, and the fastest sentinel would decide alone.
     patience: Duration,
@@ -100,6 +123,9 @@ impl SentinelViews {
             sentinels,
             primary: None,
             is_checking: false,
+            failing_since: None,
+            left: None,
+            is_dispute_taken: false,
             patience: connect_timeout / 4,
             patient_until: None,
         }
@@ -160,20 +186,47 @@ impl SentinelViews {
     }
 
     /// Takes the result of the check of the server at `checked`. Returns the new primary if it replaces that one.
-    pub fn on_checked(&mut self, checked: &Address, has_failed: bool) -> Option<Address> {
+    pub fn on_checked(
+        &mut self,
+        checked: &Address,
+        has_failed: bool,
+        now: Timestamp,
+    ) -> Option<Address> {
         self.is_checking = false;
-        self.follow(has_failed && self.primary.as_ref()?.address == *checked)
+        let has_failed = has_failed && self.primary.as_ref()?.address == *checked;
+        self.failing_since = has_failed.then(|| self.failing_since.unwrap_or(now));
+        self.follow(self.failing_since.is_some_and(|it| now.since(it) >= DISPUTE_PATIENCE))
     }
 
-    /// Adopts the winning view if there is proof of it. Returns its address if that is a new one.
-    fn follow(&mut self, has_primary_failed: bool) -> Option<Address> {
+    /// Returns each dispute once, in which a new client would choose another primary, or none.
+    pub fn take_dispute(&mut self) -> Option<Dispute> {
+        let dispute = self.dispute();
+        let was_taken = std::mem::replace(&mut self.is_dispute_taken, dispute.is_some());
+        dispute.filter(|_| !was_taken)
+    }
+
+    fn dispute(&self) -> Option<Dispute> {
+        let primary = &self.primary.as_ref()?.address;
+        let view = self.leaders().into_iter().find(|it| it.address != *primary)?;
+        let sentinel = self.sentinels.iter().position(|it| it.view.as_ref() == Some(view))?;
+        Some(Dispute { sentinel, named: view.address.clone(), primary: primary.clone() })
+    }
+
+    /// Adopts the winning view if there is a reason to. Returns its address if that is a new one.
+    fn follow(&mut self, is_primary_gone: bool) -> Option<Address> {
+        // A failure counts only while it is checked, and so only within one dispute.
+        let failing_since = self.failing_since.take();
         let (winner, present) = (self.winner()?, self.primary.as_ref()?);
         let moves = winner.address != present.address;
-        let is_proven = has_primary_failed
-            // A sentinel that tells no epoch has no other way to report a planned failover.
-            || winner.epoch.is_none_or(|epoch| epoch > present.epoch_or_zero())
+        // A sentinel that tells no epoch has no other way to report a planned failover.
+        let is_proven = winner.epoch.is_none_or(|epoch| epoch > present.epoch_or_zero())
             || self.votes(&winner.address) > 1;
-        if moves && !is_proven {
+        if is_proven || self.left.as_ref() == Some(&winner.address) {
+            self.left = None;
+        } else if moves && is_primary_gone {
+            self.left = Some(present.address.clone());
+        } else if moves {
+            self.failing_since = failing_since;
             return None;
         }
         let adopted = self.primary.insert(winner);
@@ -311,6 +364,20 @@ mod tests {
         assert_eq!(views.on_report(index, Err(gone), START), None);
     }
 
+    /// Ends a check of server `port`, this number of seconds after the start.
+    fn checks(views: &mut SentinelViews, port: u16, fails: bool, secs: u64) -> Option<Address> {
+        views.on_checked(&server(port), fails, START + Duration::from_secs(secs))
+    }
+
+    /// A client that is connected to server 1, which its only sentinel has just disputed.
+    fn disputed() -> SentinelViews {
+        let mut views = SentinelViews::new("main".into(), 1, TIMEOUT);
+        says(&mut views, 0, 1, 0);
+        assert_eq!((views.lookup(START), views.take_dispute()), (found(1), None));
+        assert_eq!(says(&mut views, 0, 2, 0), None);
+        views
+    }
+
     /// Three sentinels that name server 1, and a client that is connected to it.
     fn connected(epoch: impl Into<Option<u64>> + Copy) -> SentinelViews {
         let mut views = SentinelViews::new("main".into(), 3, TIMEOUT);
@@ -396,13 +463,67 @@ mod tests {
         for mut views in [service, survivor] {
             assert_eq!(says(&mut views, 0, 2, 0), None);
             assert_eq!((views.begin_check(), views.begin_check()), (Some(server(1)), None));
-            assert_eq!(views.on_checked(&server(1), false), None);
+            assert_eq!(checks(&mut views, 1, false, 0), None);
             assert_eq!((views.lookup(START), views.begin_check()), (found(1), Some(server(1))));
-            assert_eq!(views.on_checked(&server(1), true), Some(server(2)));
+            assert_eq!(checks(&mut views, 1, true, 1), None);
+            assert_eq!(checks(&mut views, 1, true, 11), Some(server(2)));
             assert_eq!(says(&mut views, 0, 3, 1), Some(server(3)), "a planned failover");
             assert_eq!(says(&mut views, 0, 2, 0), None, "one that lags");
-            assert_eq!(views.on_checked(&server(2), true), None, "the check of a former primary");
+            for secs in [20, 40] {
+                assert_eq!(checks(&mut views, 2, true, secs), None, "a former primary");
+            }
         }
+    }
+
+    #[test]
+    fn short_faults_of_a_disputed_primary_move_nobody() {
+        let mut views = disputed();
+        for (fails, secs) in [(true, 0), (true, 9), (false, 10), (true, 11), (true, 20)] {
+            assert_eq!(checks(&mut views, 1, fails, secs), None, "after {secs} s");
+            assert_eq!(says(&mut views, 0, 2, 0), None);
+        }
+        says(&mut views, 0, 1, 0);
+        says(&mut views, 0, 2, 0);
+        assert_eq!(checks(&mut views, 1, true, 60), None, "another dispute");
+        assert_eq!(says(&mut views, 0, 2, 0), None);
+        assert_eq!(checks(&mut views, 1, true, 70), Some(server(2)));
+    }
+
+    #[test]
+    fn corrected_sentinel_leads_back_unless_the_move_was_proven() {
+        let moved = || {
+            let mut views = disputed();
+            checks(&mut views, 1, true, 0);
+            assert_eq!(checks(&mut views, 1, true, 10), Some(server(2)));
+            assert_eq!(says(&mut views, 0, 2, 0), None);
+            views
+        };
+        let mut views = moved();
+        assert_eq!(says(&mut views, 0, 3, 0), None, "a third server");
+        assert_eq!(says(&mut views, 0, 1, 0), Some(server(1)));
+        assert_eq!(says(&mut views, 0, 2, 0), None, "it strays again");
+        let mut views = moved();
+        says(&mut views, 0, 2, 1);
+        assert_eq!(says(&mut views, 0, 1, 0), None, "an outdated file");
+    }
+
+    #[test]
+    fn each_dispute_is_told_once_and_a_failover_is_none() {
+        let dispute = |sentinel| Some(Dispute { sentinel, named: server(2), primary: server(1) });
+        let mut views = disputed();
+        for _ in 0..2 {
+            assert_eq!((views.take_dispute(), views.take_dispute()), (dispute(0), None));
+            says(&mut views, 0, 1, 0);
+            assert_eq!(views.take_dispute(), None);
+            says(&mut views, 0, 2, 0);
+        }
+        let mut views = connected(0);
+        says(&mut views, 1, 2, 0);
+        assert_eq!(views.take_dispute(), None, "it is outvoted");
+        says(&mut views, 2, 3, 0);
+        assert_eq!(views.take_dispute(), dispute(1), "a tie");
+        says(&mut views, 2, 3, 1);
+        assert_eq!(views.dispute(), None, "two sentinels lag");
     }
 
     #[test]

@@ -8,6 +8,18 @@ pub fn log_primary_replaced(name: &str, primary: &str) {
     emit!(warn, name, primary, "the sentinels name another primary; all connections move");
 }
 
+/// Logs that the client stays on `primary`, although `sentinel` has `named` another server.
+pub fn log_primary_disputed(name: &str, sentinel: &str, named: &str, primary: &str) {
+    emit!(
+        warn,
+        name,
+        sentinel,
+        named,
+        primary,
+        "a sentinel disputes the primary; correct it, or restart this client if it is right"
+    );
+}
+
 /// Logs that new connections to `server` reach another primary than the open ones.
 pub fn log_endpoint_moved(server: &str) {
     emit!(warn, server, "the endpoint leads to another primary; all connections move");

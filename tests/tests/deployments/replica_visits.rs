@@ -162,7 +162,14 @@ fn replica_that_only_a_stray_sentinel_lists_gets_no_password() {
     });
     let urls = [vec![stray.url()], deployment.urls()].concat();
     let (config, taps) = tapped(under(urls), deployment.servers(), foreign.replicas());
-    assert_spared(&config, &taps[0]);
+    let before = taps[0].accepted();
+    for mut report in reports(&config) {
+        let dissent = format!("{} names {}", stray.addr(), foreign.primary().addr());
+        assert!(!report.is_sound(), "{report}");
+        report.findings.retain(|it| !it.reason.contains(&dissent));
+        assert!(report.is_sound() && severities(&report, UNSEEN).is_empty(), "{report}");
+    }
+    assert_eq!(taps[0].accepted(), before);
 }
 
 #[test]

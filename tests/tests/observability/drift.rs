@@ -2,7 +2,7 @@
 
 use tairlock_sync::{Client, ClientBuilder, Confirm, Error};
 use tairlock_tests::{
-    HANG_TIMEOUT, Server,
+    HANG_TIMEOUT, Proxy, Server,
     deployment::{Cluster, Sentinels, await_acks},
     jobs::Jobs as _,
     proxy::Profile,
@@ -118,4 +118,23 @@ fn smaller_shard_is_degraded_only_after_a_death() {
     set_node_timeout(&cluster.nodes()[..3], "3000");
     cluster.nodes_mut()[owner + 3].kill();
     assert_eq!(warnings(), 1);
+}
+
+#[test]
+fn sentinel_that_disputes_the_primary_is_logged_once() {
+    let [primary, empty] = [(); 2].map(|()| crate::server());
+    let [right, stray] =
+        [&primary, &empty].map(|it| Sentinels::lone(Server::redis7(), it).expect("a sentinel"));
+    let service = Proxy::start(right.addr()).expect("a proxy");
+    let _client = build(Client::builder().sentinel("main", [service.url()]));
+    service.retarget(stray.addr());
+    service.cut();
+    service.clear();
+    assert!(service.wait_for("SENTINEL MASTER", 4, HANG_TIMEOUT));
+    let store = recorder::store();
+    let mut logged = store.with_message("a sentinel disputes the primary");
+    logged.retain(|it| it.fields["sentinel"] == service.addr().to_string());
+    let [event] = logged[..] else { panic!("{} warnings", logged.len()) };
+    assert_eq!(event.fields["named"], empty.addr().to_string());
+    assert_eq!(event.fields["primary"], primary.addr().to_string());
 }

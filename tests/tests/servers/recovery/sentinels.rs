@@ -1,9 +1,10 @@
 //! A sentinel that has restarted with a wrong file, and names an empty server.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use redis::cmd;
 use tairlock::Error;
+use tairlock_core::proto::DISPUTE_PATIENCE;
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     deployment::Sentinels,
@@ -46,6 +47,12 @@ fn replace(address: &Proxy, sentinel: &Server) {
     assert!(address.wait_for("SENTINEL MASTER", 3, HANG_TIMEOUT));
 }
 
+/// Waits until the client would have left a primary that fails its checks. It asks once a second.
+fn outlast_patience(address: &Proxy) {
+    let answers = address.count("SENTINEL MASTER") + DISPUTE_PATIENCE.as_secs() as usize + 3;
+    assert!(address.wait_for("SENTINEL MASTER", answers, HANG_TIMEOUT));
+}
+
 fn stray_sentinel_makes_no_second_holder(driver: &dyn Driver) {
     let [(right, _primary), (stray, _empty)] = right_and_stray();
     let addresses = [(); 3].map(|()| Proxy::start(right.addr()).expect("a proxy"));
@@ -63,14 +70,29 @@ fn stray_sentinel_makes_no_second_holder(driver: &dyn Driver) {
 }
 
 fn service_address_moves_a_client_only_from_a_failed_primary(driver: &dyn Driver) {
-    let [(right, mut primary), (stray, _empty)] = right_and_stray();
+    let [(right, mut primary), (stray, empty)] = right_and_stray();
     let service = [Proxy::start(right.addr()).expect("a proxy")];
     let client = under(driver, &service, HANG_TIMEOUT).expect("a client");
     let guard = client.acquire(&lock("k")).expect("a free lock");
     replace(&service[0], &stray);
     guard.extend(HANG_TIMEOUT).expect("the lease");
+    let disputes = || {
+        let findings = client.doctor().expect("a report").findings;
+        let dissent = format!("{} names {}", service[0].addr(), empty.addr());
+        findings.iter().filter(|it| it.reason.contains(&dissent)).count()
+    };
+    assert_eq!(disputes(), 1);
+    cmd("SET").arg("other").arg("a holder").exec(&mut primary.cli()).expect("SET");
+    cmd("SAVE").exec(&mut primary.cli()).expect("SAVE");
+    let began = Instant::now();
     primary.kill();
-    wait_until("a reply of the other server", || matches!(client.inspect(b"k"), Ok(None)));
+    wait_until("a reply of the other server", || matches!(client.inspect(b"other"), Ok(None)));
+    assert!(began.elapsed() >= DISPUTE_PATIENCE, "a restart would have moved the client");
+
+    primary.restart().expect("the primary");
+    replace(&service[0], &right);
+    wait_until("the client is back", || matches!(client.inspect(b"other"), Ok(Some(_))));
+    assert_eq!(disputes(), 0);
 }
 
 /// The client moved to the empty server, because the primary refused the connection for its check.
@@ -83,6 +105,7 @@ fn primary_at_its_limit_of_clients_has_not_failed(driver: &dyn Driver) {
     cmd("CONFIG").arg(&["SET", "maxclients", "1"]).exec(&mut cli).expect("CONFIG");
     cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).exec(&mut cli).expect("KILL");
     replace(&service[0], &stray);
+    outlast_patience(&service[0]);
     cmd("CONFIG").arg(&["SET", "maxclients", "100"]).exec(&mut cli).expect("CONFIG");
     wait_until("a reply", || client.inspect(b"k").is_ok());
     assert!(client.try_acquire(&lock("k")).expect("a reply").is_none());
