@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    dial::ask_on_thread, endpoint::Source, login::has_tls, refusal::is_running, server::Server,
+    dial::ask_on_thread, endpoint::Source, login::has_tls, refusal::refusal, server::Server,
 };
 use crate::{
     BackendError, BackendErrorKind, dialect,
@@ -47,12 +47,14 @@ async fn has_failed(server: &Server) -> bool {
     match ask_role(server).await {
         // If silence were proof: a full primary refuses both connections, redis-rs drops the
         // refusals, and the client follows a stray sentinel to a server that has none of the locks.
-        Err(error) if error.is_silence() => !answers_a_new_connection(server).await,
+        Err(error) if error.is_silence() => !refuses_a_new_connection(server).await,
         role => role.is_err_and(|error| is_gone(&error)),
     }
 }
 
-async fn answers_a_new_connection(server: &Server) -> bool {
+/// Only a refusal counts, because a proxy may answer `PING` for a dead server. A server that has
+/// room again passes the next check.
+async fn refuses_a_new_connection(server: &Server) -> bool {
     let endpoint = server.endpoint();
     let client = timeout(endpoint.io(), endpoint.timeouts().connect, endpoint.client()).await;
     let Some(Ok(client)) = client else { return false };
@@ -63,7 +65,8 @@ async fn answers_a_new_connection(server: &Server) -> bool {
         return false;
     }
     // A question that got no thread proves nothing. The sentinel's next answer repeats the check.
-    ask_on_thread(endpoint, client, is_running).await.unwrap_or(true)
+    let Some(refusal) = ask_on_thread(endpoint, client, refusal).await else { return true };
+    refusal.is_some_and(|it| !it.is_silence())
 }
 
 async fn ask_role(server: &Server) -> Result<(), BackendError> {

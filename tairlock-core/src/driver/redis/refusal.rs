@@ -26,13 +26,6 @@ pub fn refusal(client: &Client, timeout: Duration) -> Option<BackendError> {
     }
 }
 
-/// Returns whether the server of `client` runs, even if it refuses connections. This function
-/// blocks the thread.
-pub(super) fn is_running(client: &Client, timeout: Duration) -> bool {
-    first_reply(client, &dialect::ping(), timeout)
-        .is_ok_and(|reply| reason_in(client, reply).is_none_or(|reason| !reason.is_silence()))
-}
-
 fn reason_in(client: &Client, reply: Value) -> Option<BackendError> {
     let Value::ServerError(error) = reply else { return None };
     Some(refusal_in(&server_error(&error))?.at_address(&address(client.get_connection_info())))

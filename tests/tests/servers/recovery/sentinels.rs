@@ -22,6 +22,7 @@ for_each_driver!(
     service_address_moves_a_client_only_from_a_failed_primary,
     primary_at_its_limit_of_clients_has_not_failed,
     primary_whose_refusal_is_lost_has_not_failed,
+    proxy_that_answers_for_a_dead_primary_is_left,
 );
 
 /// Two servers, each with a sentinel that names it at epoch 0.
@@ -111,26 +112,44 @@ fn primary_at_its_limit_of_clients_has_not_failed(driver: &dyn Driver) {
     assert!(client.try_acquire(&lock("k")).expect("a reply").is_none());
 }
 
+/// Disputes a primary with a held lock, whose proxy cuts each connection of the client, and answers
+/// a `PING` with `reply`. `check` gets the client, that proxy, and the sentinel's address.
+fn behind_a_proxy(
+    driver: &dyn Driver,
+    reply: &str,
+    check: impl Fn(&dyn TestClient, &Proxy, &Proxy),
+) {
+    let [(right, primary), (stray, _empty)] = right_and_stray();
+    let front = Proxy::start(primary.addr()).expect("a proxy");
+    cmd("SENTINEL").arg(("REMOVE", "main")).exec(&mut right.cli()).expect("REMOVE");
+    let monitor = ("MONITOR", "main", "127.0.0.1", front.addr().port(), 2);
+    cmd("SENTINEL").arg(monitor).exec(&mut right.cli()).expect("MONITOR");
+    let service = [Proxy::start(right.addr()).expect("a proxy")];
+    let client = under(driver, &service, HANG_TIMEOUT).expect("a client");
+    cmd("SET").arg("k").arg("a holder").exec(&mut primary.cli()).expect("SET");
+    front.always("ROLE", Fault::LoseRequest);
+    front.answer("PING", reply.as_bytes());
+    front.cut();
+    replace(&service[0], &stray);
+    check(&*client, &front, &service[0]);
+}
+
 /// An async connection of redis-rs drops a refusal that arrives before its first command, so the
-/// connection only seems to break. The next connection is refused too, or finds room.
+/// connection only seems to break.
 fn primary_whose_refusal_is_lost_has_not_failed(driver: &dyn Driver) {
-    for first_reply in ["-ERR max number of clients reached\r\n", "+PONG\r\n"] {
-        let [(right, primary), (stray, _empty)] = right_and_stray();
-        let front = Proxy::start(primary.addr()).expect("a proxy");
-        cmd("SENTINEL").arg(("REMOVE", "main")).exec(&mut right.cli()).expect("REMOVE");
-        let monitor = ("MONITOR", "main", "127.0.0.1", front.addr().port(), 2);
-        cmd("SENTINEL").arg(monitor).exec(&mut right.cli()).expect("MONITOR");
-        let service = [Proxy::start(right.addr()).expect("a proxy")];
-        let client = under(driver, &service, HANG_TIMEOUT).expect("a client");
-        cmd("SET").arg("k").arg("a holder").exec(&mut primary.cli()).expect("SET");
-        front.always("ROLE", Fault::LoseRequest);
-        front.answer("PING", first_reply.as_bytes());
-        front.cut();
-        replace(&service[0], &stray);
-        // The check of the primary may only begin with the last of those answers.
-        assert!(service[0].wait_for("SENTINEL MASTER", 5, HANG_TIMEOUT));
+    behind_a_proxy(driver, "-ERR max number of clients reached\r\n", |client, front, service| {
+        outlast_patience(service);
         front.heal();
         wait_until("a reply", || client.inspect(b"k").is_ok());
-        assert!(client.try_acquire(&lock("k")).expect("a reply").is_none(), "{first_reply}");
+        assert!(client.try_acquire(&lock("k")).expect("a reply").is_none());
+    });
+}
+
+/// The client stayed for ever, because it took any answer to `PING` for the primary's.
+fn proxy_that_answers_for_a_dead_primary_is_left(driver: &dyn Driver) {
+    for reply in ["+PONG\r\n", "-NOAUTH Authentication required.\r\n"] {
+        behind_a_proxy(driver, reply, |client, _, _| {
+            wait_until("a reply of the other server", || matches!(client.inspect(b"k"), Ok(None)));
+        });
     }
 }
