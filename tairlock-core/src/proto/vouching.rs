@@ -73,12 +73,13 @@ pub enum Veto {
     Doubt,
 }
 
-impl From<Veto> for Shortfall {
-    fn from(veto: Veto) -> Self {
-        match veto {
-            Veto::Unusable => Self::UnusableSentinel,
-            Veto::Unasked(_) => Self::UnaskedSentinel,
-            Veto::Doubt => Self::DoubtedPrimary,
+impl Veto {
+    /// Returns the cause of a write that the sentinel at `address` has refused.
+    pub(crate) fn shortfall(self, address: &str) -> Shortfall {
+        match self {
+            Self::Unusable => Shortfall::UnusableSentinel(address.to_owned().into()),
+            Self::Unasked(_) => Shortfall::UnaskedSentinel,
+            Self::Doubt => Shortfall::DoubtedPrimary,
         }
     }
 }
@@ -142,13 +143,18 @@ pub struct Vouching {
     requested: u64,
     /// For each sentinel, the last request that it has served, and its answer.
     answers: Vec<(u64, SentinelAnswer)>,
+    addresses: Vec<String>,
 }
 
 impl Vouching {
-    /// Creates the state of `count` sentinels.
+    /// Creates the state of the sentinels at these `addresses`.
     #[must_use]
-    pub fn new(count: usize) -> Self {
-        Self { requested: 0, answers: vec![(0, SentinelAnswer::Silent); count] }
+    pub fn new(addresses: Vec<String>) -> Self {
+        Self {
+            requested: 0,
+            answers: vec![(0, SentinelAnswer::Silent); addresses.len()],
+            addresses,
+        }
     }
 
     /// Requests new answers, and returns the number of the request.
@@ -192,8 +198,10 @@ impl Vouching {
                 _ => Verdict::Refused(Shortfall::DoubtedPrimary),
             };
         }
-        if let Some(veto) = fresh.clone().find_map(|(_, it)| it.veto(&write.primary, asked)) {
-            return Verdict::Refused(veto.into());
+        for ((served, answer), address) in self.answers.iter().zip(&self.addresses) {
+            if let Some(veto) = answer.veto(&write.primary, asked).filter(|_| *served >= request) {
+                return Verdict::Refused(veto.shortfall(address));
+            }
         }
         let heard = fresh.filter_map(|(_, answer)| match answer {
             SentinelAnswer::Heard(at, testimony) => Some((*at, testimony)),
@@ -287,7 +295,7 @@ mod tests {
         answers: &[SentinelAnswer],
         is_last_down: bool,
     ) -> Verdict {
-        let mut vouching = Vouching::new(3);
+        let mut vouching = Vouching::new(["a", "b", "c"].map(String::from).into());
         let request = vouching.request();
         for (index, answer) in answers.iter().enumerate() {
             vouching.on_answer(index, request, answer.clone());
@@ -357,7 +365,8 @@ mod tests {
         };
         assert_eq!(verdict(&[knows(3), knows(3), knows(3)], false), Vouched);
         assert_eq!(verdict(&[knows(3), knows(3), knows(4)], false), Refused(UnaskedSentinel));
-        assert_eq!(verdict(&[knows(3), knows(3), Unusable], true), Refused(UnusableSentinel));
+        let unusable = UnusableSentinel("c".to_owned().into());
+        assert_eq!(verdict(&[knows(3), knows(3), Unusable], true), Refused(unusable));
     }
 
     #[test]
@@ -398,7 +407,7 @@ mod tests {
 
     #[test]
     fn question_from_before_a_write_does_not_vouch_for_it() {
-        let mut vouching = Vouching::new(1);
+        let mut vouching = Vouching::new(vec!["a".to_owned()]);
         assert_eq!(vouching.due(0), None);
         let (first, second) = (vouching.request(), vouching.request());
         let asked = vouching.due(0).unwrap();

@@ -149,7 +149,7 @@ fn sentinel_that_rejects_the_client_has_a_veto(driver: &dyn Driver) {
         let acquired = client.try_acquire(&lock(key));
         acquired.is_err_and(|error| {
             matches!(error, Error::NotReplicated { .. })
-                && error.to_string().contains("a sentinel does not tell the state")
+                && error.to_string().contains("does not tell the state")
         })
     };
     let stranger = |url: String| url.replace("redis://", "redis://nobody:wrong@");
@@ -245,6 +245,9 @@ fn sentinel_that_cannot_be_asked_makes_all_replicas_necessary() {
     assert_vetoed(one, "knows 3 sentinels", "name each sentinel");
     let stranger = all[2].replace("redis://", "redis://nobody:wrong@");
     assert_vetoed([&all[..2], &[stranger]].concat(), "not tell the state", "+sentinel|replicas");
+    let plain = Server::redis7().start().expect("a server");
+    let named = format!("the sentinel {} does not tell the state", plain.addr());
+    assert_vetoed([&all[..2], &[plain.url()]].concat(), &named, &named);
     let deny = ["SETUSER", "default", "-sentinel|replicas"];
     cmd("ACL").arg(&deny).exec(&mut deployment.sentinels()[2].cli()).expect("ACL");
     assert_vetoed(all, "does not tell the state", "+sentinel|replicas");

@@ -60,7 +60,8 @@ fn longest_key_of_once_and_largest_semaphore_work() {
     let run = |len| client.job("k".repeat(len)).run(|_| Ok::<_, Error>(7_u8));
     assert_eq!(run(65_522).expect("the key fits"), 7);
     let refused = run(65_523);
-    assert!(matches!(refused, Err(Error::Config(ConfigError::KeyTooLong { .. }))), "{refused:?}");
+    let expected = ConfigError::KeyTooLong { len: 65_523, max: 65_522 };
+    assert!(matches!(&refused, Err(Error::Config(it)) if *it == expected), "{refused:?}");
 
     let largest = client.semaphore("permits", u32::MAX);
     let _most = largest.acquire_many(u32::MAX - 1).expect("they are free");
