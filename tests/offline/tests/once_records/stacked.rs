@@ -1,7 +1,7 @@
 //! Under stacked attributes, waiting is no work, and a release does not put a result in doubt.
 
 use tairlock::{
-    Client, LossReason, Operation, distributed_lock, optimistic_retry, run_once,
+    Client, Error, LossReason, Operation, distributed_lock, optimistic_retry, run_once,
     testing::{Fault, TestStore},
 };
 
@@ -94,6 +94,33 @@ async fn cancellation_during_a_release_keeps_no_result_of_a_lost_lock() {
         store.inject(slow(slow_key, Operation::Release));
         cancel(&store, losing(store.clone(), lost)).await;
         assert_unknown(next_caller(&store).await);
+    }
+}
+
+/// `advance` panicked, because it took the watch of the lost lock for a call that still ran.
+#[tokio::test]
+async fn slow_release_of_a_lost_lock_lets_the_clock_move() {
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = store.client())]
+    #[distributed_lock(key = "account", on_lost = finish, using = store.client())]
+    async fn under_once(store: TestStore) -> Outcome {
+        store.lose("account", LossReason::Expired);
+        Ok(7)
+    }
+    #[distributed_lock(keys = ["account", "other"], using = store.client())]
+    async fn watched(store: TestStore) -> Outcome {
+        store.lose("account", LossReason::Expired);
+        Ok(7)
+    }
+    for has_once in [true, false] {
+        let store = TestStore::new();
+        store.inject(slow("account", Operation::Release));
+        let call = match has_once {
+            true => tokio::spawn(under_once(store.clone())),
+            false => tokio::spawn(watched(store.clone())),
+        };
+        store.advance(secs(1)).await;
+        let outcome = call.await.unwrap();
+        assert!(outcome.as_ref().is_err_and(Error::is_lost), "{outcome:?}");
     }
 }
 
