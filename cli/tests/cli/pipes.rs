@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File},
     io,
-    process::{Child, Command},
+    process::{Child, Command, Stdio},
 };
 
 use tairlock_tests::real_time::wait_until;
@@ -12,11 +12,17 @@ use crate::fixtures::{Cli, TAIRLOCK, server};
 
 /// Starts the program with a closed pipe as both of its outputs.
 fn start_unread(cli: &Cli, line: &str) -> Child {
-    let (_, pipe) = io::pipe().expect("a pipe");
+    start_with(cli, line, closed_pipe(), closed_pipe())
+}
+
+fn start_with(cli: &Cli, line: &str, stdout: Stdio, stderr: Stdio) -> Child {
     let mut command = Command::new(TAIRLOCK);
-    command.args(["--timeout", "30"]).args(line.split(' '));
-    command.stdout(pipe.try_clone().expect("a copy")).stderr(pipe);
+    command.args(["--timeout", "30"]).args(line.split(' ')).stdout(stdout).stderr(stderr);
     cli.prepare(&mut command).spawn().expect("the program runs")
+}
+
+fn closed_pipe() -> Stdio {
+    io::pipe().expect("a pipe").1.into()
 }
 
 fn exit_code(mut child: Child) -> Option<i32> {
@@ -70,25 +76,20 @@ fn closed_pipe_ends_no_work() {
 #[test]
 fn failure_behind_a_closed_pipe_is_an_unknown_outcome() {
     let (_server, cli) = server();
-    for (command, code, next) in [("false", 1, 122), ("true", 0, 0), ("/no/such/program", 127, 9)] {
-        let first = start_unread(
-            &cli,
-            &format!("run --once --keep=1d --on-error=retry {command} {command}"),
-        );
-        assert_eq!(exit_code(first), Some(code));
-        assert_eq!(
-            cli.output(&[
-                "run",
-                "--once",
-                "--keep=1d",
-                "--on-error=retry",
-                command,
-                "-c",
-                "exit 9"
-            ])
-            .code,
-            Some(next)
-        );
+    let output = |is_closed| if is_closed { closed_pipe() } else { Stdio::null() };
+    for (key, command, closes_stdout, closes_stderr, code, next) in [
+        ("both", "false", true, true, 1, 122),
+        ("stdout", "false", true, false, 1, 122),
+        ("stderr", "false", false, true, 1, 122),
+        ("neither", "false", false, false, 1, 9),
+        ("success", "true", true, true, 0, 0),
+        ("unstarted", "/no/such/program", true, true, 127, 9),
+    ] {
+        let run = ["run", "--once", "--keep=1d", "--on-error=retry", key];
+        let line = format!("{} {command}", run.join(" "));
+        let first = start_with(&cli, &line, output(closes_stdout), output(closes_stderr));
+        assert_eq!(exit_code(first), Some(code), "{key}");
+        assert_eq!(cli.output(&[&run[..], &["-c", "exit 9"]].concat()).code, Some(next), "{key}");
     }
 }
 

@@ -105,6 +105,18 @@ fn request_that_runs_or_is_settled_during_the_wait_is_left_alone() {
     assert!(busy.code == Some(124) && busy.stderr.contains("is in progress"), "{busy:?}");
     assert_eq!(states(&cli, &["inspect", "idempotency:a"]), json!([["idempotency:a", "running"]]));
 
+    // A success with one key hides no failure with another, of either kind and in either order.
+    let _job = cli.hold(&["job", "--once", "--keep=1d", "--on-error=retry"]);
+    for running in ["job", "idempotency:a"] {
+        for other in ["free", "idempotency:b"] {
+            for keys in [[running, other], [other, running]] {
+                store(&server, "idempotency:b", "begun");
+                let busy = cli.output(&[&["forget", "--wait", "0s"], &keys[..]].concat());
+                assert_eq!(busy.code, Some(124), "{keys:?}: {busy:?}");
+            }
+        }
+    }
+
     store(&server, "idempotency:b", "begun");
     let retry = cli.hold(&["idempotency:b:lock", "--timeout", "30s"]);
     let mut forget = cli.start(&["forget", "idempotency:b", "--wait", "1h", "--timeout", "30s"]);

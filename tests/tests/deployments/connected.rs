@@ -43,7 +43,7 @@ fn set(sentinel: &Server, option: &str, value: u32) {
     set.arg("SET").arg("main").arg(option).arg(value).exec(&mut sentinel.cli()).expect("SET");
 }
 
-fn kill_replica(deployment: &mut Sentinels) {
+pub(crate) fn kill_replica(deployment: &mut Sentinels) {
     deployment.servers_mut()[2].kill();
     await_one_replica(deployment);
 }

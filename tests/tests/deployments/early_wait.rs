@@ -25,6 +25,7 @@ for_either_driver!(
     claim_has_a_write_to_wait_for,
     redirected_write_waits_on_its_new_node,
     replica_beyond_the_count_must_acknowledge_too,
+    first_write_without_a_replica_needs_the_sentinels,
     lagging_replica_stops_early_waits_until_it_is_back,
     conflict_with_a_follow_up_stops_early_waits_too,
     short_wait_has_no_time_for_an_early_one,
@@ -169,6 +170,27 @@ fn replica_beyond_the_count_must_acknowledge_too(driver: &dyn Driver) {
     let created = client.value(&value("v")).create(b"1");
     assert!(matches!(created, Err(Error::MaybeCommitted { .. })), "{created:?}");
     deployment.servers()[2].resume();
+}
+
+/// The client does not know yet that a replica has left, so its `WAIT` is an early one. That replica
+/// may have been promoted, in a failover of which only the sentinel with the veto knows.
+fn first_write_without_a_replica_needs_the_sentinels(driver: &dyn Driver) {
+    let mut deployment = connected::deployment();
+    let deny = ["SETUSER", "default", "-sentinel|replicas"];
+    cmd("ACL").arg(&deny).exec(&mut deployment.sentinels()[2].cli()).expect("ACL");
+    let clients =
+        [Some(Confirm::connected_of(2).timeout(Duration::from_secs(2))), None].map(|confirm| {
+            let at = Endpoint::Sentinel(deployment.name().to_owned(), deployment.urls());
+            let client = driver.connect(&Config { confirm, ..config(at) }).expect("a client");
+            let patient = ValueOptions { timeout: HANG_TIMEOUT, ..value("with both replicas") };
+            client.value(&patient).overwrite(b"1").expect("a value");
+            client
+        });
+    connected::kill_replica(&mut deployment);
+    for client in clients {
+        let written = client.value(&value("v")).overwrite(b"1");
+        assert!(written.is_err(), "a write was confirmed in spite of a veto");
+    }
 }
 
 fn lagging_replica_stops_early_waits_until_it_is_back(driver: &dyn Driver) {

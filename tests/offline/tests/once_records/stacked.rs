@@ -89,11 +89,13 @@ async fn cancellation_during_a_release_keeps_no_result_of_a_lost_lock() {
         store.lose(lost, LossReason::Expired);
         Ok(7)
     }
-    for (lost, slow_key) in [("outer", "account"), ("account", "outer")] {
-        let store = TestStore::new();
-        store.inject(slow(slow_key, Operation::Release));
-        cancel(&store, losing(store.clone(), lost)).await;
-        assert_unknown(next_caller(&store).await);
+    for lost in ["outer", "account"] {
+        for slow_key in ["outer", "account"] {
+            let store = TestStore::new();
+            store.inject(slow(slow_key, Operation::Release));
+            cancel(&store, losing(store.clone(), lost)).await;
+            assert_unknown(next_caller(&store).await);
+        }
     }
 }
 

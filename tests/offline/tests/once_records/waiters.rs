@@ -48,3 +48,16 @@ async fn call_after_forget_gets_no_result_from_a_slow_read() {
     assert_eq!(slow.await.unwrap().unwrap(), 1);
     assert_eq!(store.run(later).await.unwrap().unwrap(), 3);
 }
+
+#[tokio::test]
+async fn read_of_the_record_counts_towards_the_wait() {
+    let store = TestStore::new();
+    let _running = store.hold("k");
+    store.inject(Fault::slow(ms(800)).during(Operation::Read));
+    let job = store.client().job("k").wait(secs(1));
+    let outcome = store.run(job.run(|_| async { Outcome::Ok(1) })).await;
+    let Err(Error::TimedOut { waited, .. }) = outcome else { panic!("{outcome:?}") };
+    for time in [waited, store.elapsed()] {
+        assert!(time.abs_diff(secs(1)) < ms(10), "{time:?}");
+    }
+}
