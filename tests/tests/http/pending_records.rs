@@ -137,6 +137,7 @@ async fn server_that_has_evicted_replays_requests_and_executes_no_new_one() {
         if refusal.to_string().contains("without a record") {
             break;
         }
+        #[expect(clippy::disallowed_methods, reason = "the client's TTL passes in real time")]
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

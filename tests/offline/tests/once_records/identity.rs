@@ -70,7 +70,13 @@ async fn record_of_another_function_is_refused_in_every_state() {
     interrupt(&client.job("order:2").name("charge")).await;
     assert_refused(2).await;
     let running = client.job("order:3").name("charge");
-    running.run(async |_| Outcome::Ok(assert_refused(3).await)).await.unwrap();
+    running
+        .run(async |_| {
+            assert_refused(3).await;
+            Outcome::Ok(())
+        })
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
