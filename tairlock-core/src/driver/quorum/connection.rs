@@ -44,6 +44,11 @@ impl Connection for QuorumConnection {
         Box::pin(async move {
             let Members { all, quorum, io } = &*self.routes.members;
             io.check_executor()?;
+            if self.asked != MemberSet::ALL {
+                for (_, member) in all.iter().enumerate().filter(|it| self.asked.contains(it.0)) {
+                    lock(&member.health).on_missed_releases(op.key_count());
+                }
+            }
             let unacked = lock(&self.unacked).clone();
             let awaited = all.iter().map(|member| lock(&member.health).awaited(op));
             let request = QuorumRequest::to_members(op, *quorum, self.asked, timeout, unacked);

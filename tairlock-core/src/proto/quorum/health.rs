@@ -18,6 +18,9 @@ const LASTING: Duration = Duration::from_secs(2);
 /// The number of won votes in a row that a member must miss to count as distant.
 const MISSED_GRANTS: u32 = 3;
 
+/// The number of missed releases in one batch from which a member is behind.
+const BACKLOG: usize = 150;
+
 /// The first and the longest time for which a member that flaps must work before it has returned.
 const FIRST_PROBATION: Duration = Duration::from_secs(4);
 const LONGEST_PROBATION: Duration = Duration::from_secs(300);
@@ -25,6 +28,8 @@ const LONGEST_PROBATION: Duration = Duration::from_secs(300);
 /// Whether a decided vote waits for a member's reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Awaited {
+    /// The member is distant and behind, so a release waits for its reply, however long that takes.
+    UntilReply,
     Always,
     /// The member refuses some requests. That takes no time, but its next connection may.
     IfConnected,
@@ -106,6 +111,8 @@ pub(crate) struct MemberHealth {
     faults: [Option<Fault>; 4],
     /// The number of won votes in a row that have ended before the member's reply.
     missed_grants: u32,
+    /// Whether the releases that it has missed come faster than it gets them.
+    is_behind: bool,
     /// The time at which a connection has last opened.
     connected_at: Option<Timestamp>,
     reported: Reported,
@@ -121,8 +128,10 @@ impl MemberHealth {
         // and a lost acquire needs the acknowledgement of its rollback.
         let is_release = matches!(op, Op::Release { .. } | Op::ReleaseBatch(_));
         let is_distant = self.missed_grants >= MISSED_GRANTS;
-        if is_lasting(&self.faults[Proof::Reply as usize]) || (is_release && is_distant) {
+        if is_lasting(&self.faults[Proof::Reply as usize]) {
             Awaited::Never
+        } else if is_release && is_distant {
+            if self.is_behind { Awaited::UntilReply } else { Awaited::Never }
         } else if self.faults.iter().any(is_lasting) {
             Awaited::IfConnected
         } else {
@@ -138,6 +147,14 @@ impl MemberHealth {
     /// Records a won vote, and whether it has ended before this member's reply.
     pub(crate) const fn on_won(&mut self, has_missed: bool) {
         self.missed_grants = if has_missed { self.missed_grants.saturating_add(1) } else { 0 };
+    }
+
+    /// Records that the member gets a batch of `count` releases that it has missed.
+    ///
+    /// Callers wait for a distant member that is behind. Otherwise: they never wait, its backlog
+    /// grows without an end, and it keeps the keys of free locks.
+    pub(crate) const fn on_missed_releases(&mut self, count: usize) {
+        self.is_behind = count >= BACKLOG;
     }
 
     /// Records that a connection has opened, which ends a fault of earlier connections.

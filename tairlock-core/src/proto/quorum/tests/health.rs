@@ -128,7 +128,7 @@ fn member_that_flaps_is_awaited_at_once_but_reported_rarely() {
 }
 
 #[test]
-fn distant_member_delays_no_release_until_it_is_in_time_again() {
+fn distant_member_delays_a_release_only_while_it_is_behind() {
     let mut health = MemberHealth::default();
     let awaited = |health: &MemberHealth| {
         [release("a"), acquire("a"), renew("a")].map(|it| health.awaited(&it))
@@ -138,6 +138,11 @@ fn distant_member_delays_no_release_until_it_is_in_time_again() {
         health.on_won(true);
     }
     assert_eq!(awaited(&health), [Awaited::Never, Awaited::Always, Awaited::Always]);
+    health.on_missed_releases(200);
+    assert_eq!(awaited(&health), [Awaited::UntilReply, Awaited::Always, Awaited::Always]);
+    health.on_missed_releases(1);
+    assert_eq!(awaited(&health)[0], Awaited::Never);
+    health.on_missed_releases(200);
     health.on_won(false);
     assert_eq!(awaited(&health), [Awaited::Always; 3]);
 }

@@ -402,6 +402,16 @@ fn withdrawn_acquire_is_not_sent_during_the_rollback() {
 }
 
 #[test]
+fn release_waits_for_a_member_that_is_behind_until_it_replies() {
+    let (mut round, _) = Round::beside(&release("a"), Awaited::UntilReply, false);
+    round.replies([Ok(Response::Released), Ok(Response::Released)]);
+    round.now = at(99);
+    round.poll();
+    round.reply(2, Ok(Response::Released));
+    assert_eq!(round.output, Some(Ok(Response::Released)));
+}
+
+#[test]
 fn split_vote_waits_only_for_a_member_that_works() {
     for (awaited, waits) in [(Awaited::Always, true), (Awaited::Never, false)] {
         let (mut round, _) = Round::beside(&acquire("a"), awaited, false);
