@@ -9,7 +9,7 @@ use crate::{BackendError, BackendErrorKind, time::Timestamp};
 pub(crate) const EVICTION_REMEDY: &str = "move any cache to another server and set \
     `maxmemory-policy noeviction`; work whose record is already gone then runs again, so first stop \
     the retries of old jobs and requests; or accept lost locks and repeated work by \
-    `accept_eviction(true)` (with `from_env` or the command line: TAIRLOCK_ACCEPT_EVICTION=1)";
+    `accept_eviction(true)` (for `from_env`: TAIRLOCK_ACCEPT_EVICTION=1)";
 
 /// The keys that a full server evicts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

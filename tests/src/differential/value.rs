@@ -118,7 +118,8 @@ pub(super) fn alternatives(
     };
     let mut alternatives = Vec::new();
     let answer = before.clone().apply(op, now);
-    if is_read(&answer) {
+    let meets_expiry = answer.as_ref().is_err_and(|it| it.kind() == BackendErrorKind::Config);
+    if is_read(&answer) || meets_expiry {
         alternatives.push((answer, before.clone()));
     }
     let is_rounded =

@@ -123,7 +123,8 @@ async fn layer_logs_each_kind_of_server_error_once() {
         assert_axum_answers(&store, route(3), status).await;
         store.heal();
     }
-    let causes = [OTHER_NUMBER, "cannot have 0 permits", "cannot acquire", "cannot acquire"];
+    let refused = "cannot acquire";
+    let causes = [OTHER_NUMBER, "cannot have 0 permits", refused, refused, refused];
     assert_logged(Some("failing-layer"), &causes);
 }
 

@@ -504,11 +504,18 @@ fn stored_record_of_replicas_is_read() {
     store(&format!("2 {term} 10.0.0.7:6379,{replica} - - 5000 1790000000000 1 1,0"));
     lock(Duration::from_secs(50)).expect("a lock");
     assert_eq!(fields(primary, "tairlock:replicas")["needed"], format!("1 {term} {replica} - - -"));
+}
 
-    // A replica that was given up does not count, although it is connected.
+/// It has its own servers, because an earlier client may still count the replica in the background.
+#[test]
+fn stored_laggard_does_not_count_although_it_is_connected() {
+    let servers = Replicated::start(Server::redis7, 1).expect("a replica");
+    let primary = servers.primary();
+    let record = format!("0 {} - {} - -", term(primary), servers.replica(0).addr());
     servers.link(0).stall();
-    store(&format!("0 {term} - {replica} - -"));
-    lock(Duration::from_secs(50)).expect("a lock");
+    raw::<()>(primary, &["HSET", "tairlock:replicas", "needed", &record]);
+    let lock = client(primary).lock("k").ttl(TTL).wait(Duration::from_secs(50));
+    drop(lock.acquire().expect("a lock"));
 }
 
 /// Releases 0.1.5 to 0.1.15 keep these fields in the same hash.
