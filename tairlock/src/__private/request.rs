@@ -26,7 +26,8 @@ pub async fn run_held<F: Future>(
     if !cancels_work {
         guard.lease().keep_key()?;
     }
-    let (mut watch, mut work) = (None, pin!(Some(work)));
+    let mut watch = None;
+    let mut work = pin!(Some(work));
     poll_fn(|cx| {
         let _scope = HeldLocks::enter(guard);
         // The loss is polled first: no work goes on under a lock that another client may hold.

@@ -33,7 +33,8 @@ impl ValueOptions {
     /// A value without `expire`, with more than enough attempts and time for it.
     #[must_use]
     pub fn new(key: impl AsRef<[u8]>) -> Self {
-        let (expiry, timeout) = (Expiry::default(), Duration::from_secs(60));
+        let expiry = Expiry::default();
+        let timeout = Duration::from_secs(60);
         let key = key.as_ref().to_vec();
         Self { key, expiry, initial_version: None, attempts: 10_000, timeout, by_attribute: false }
     }

@@ -187,7 +187,8 @@ async fn shop_with_only_a_url_holds_locks_that_outlast_a_pause() {
         let variables = [("TAIRLOCK_URL", &*primary.url()), ("TAIRLOCK_TIMEOUT", "30s")];
         let flags = ["--listen", "127.0.0.1:0", "--payment-ms", "600000"];
         let shop = framework.start_program(&flags, &variables);
-        let (addr, headers) = (shop.addr, [JSON, ("idempotency-key", "k")]);
+        let addr = shop.addr;
+        let headers = [JSON, ("idempotency-key", "k")];
         let checkout =
             tokio::spawn(async move { post(addr, &checkout_path(1), &headers, ONE_MUG).await });
         ledger.wait_until_reserved("1").await;

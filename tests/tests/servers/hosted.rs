@@ -230,7 +230,8 @@ fn default_waits_for_a_hidden_replica_unless_a_proxy_keeps_it_from_that(driver: 
 
     for profile in [Profile::Tair, Profile::TairEcho, Profile::Serverless] {
         let proxy = Proxy::standing_in(hosted.primary().addr(), profile).expect("a proxy");
-        let (client, key) = (patient_client_at(driver, proxy.url()), format!("{profile:?}"));
+        let client = patient_client_at(driver, proxy.url());
+        let key = format!("{profile:?}");
         proxy.clear();
         increment(&*client.value(&ValueOptions::new(format!("{key}:n")))).expect("an update");
         take(&*client, &LockOptions::new(key));

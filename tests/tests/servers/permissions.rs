@@ -84,7 +84,8 @@ fn documented_permissions_are_enough(driver: &dyn Driver) {
 
 fn replica_needs_only_the_permission_to_wait(driver: &dyn Driver) {
     let (deployment, proxy) = pair(Server::redis7);
-    let (server, wait) = (deployment.primary(), rules("confirmation by replicas"));
+    let server = deployment.primary();
+    let wait = rules("confirmation by replicas");
     assert_eq!(wait, "+wait");
     check_each_row(driver, server, &wait);
 

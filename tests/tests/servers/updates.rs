@@ -441,7 +441,8 @@ fn waiter_for_a_result_has_released_the_lock_when_it_returns() {
     };
     let (worker, waiter) = (connect(server.url()), connect(proxy.url()));
     proxy.delay(Duration::from_millis(30));
-    let (work, latecomer) = (worker.job::<u32>("k"), waiter.job::<u32>("k").wait(HANG_TIMEOUT));
+    let work = worker.job::<u32>("k");
+    let latecomer = waiter.job::<u32>("k").wait(HANG_TIMEOUT);
     let mut waiting = None;
     let first = work.run(|_| async {
         let wait = async move { latecomer.run(|_| async { Ok::<_, Error>(2) }).await };

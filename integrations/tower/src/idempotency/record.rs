@@ -65,7 +65,8 @@ pub(super) struct Record {
     /// Whether the key has a backslash, and is known to be written without the escapes of its header. Such a record
     /// is not that of another header, which an earlier release stored under the same key.
     pub(super) is_unescaped: bool,
-    /// The digest of the request's `Authorization`. `None` unless the layer compares it, and in the records of earlier releases.
+    /// The digest of the request's `Authorization`. `None` unless the layer compares it, and in the
+    /// records of earlier releases.
     pub(super) authorization: Option<String>,
     pub(super) content: Option<Content>,
     /// The start of the execution, in milliseconds since 1970 by its client's clock. It is stored

@@ -59,7 +59,8 @@ fn release_and_tree_share_a_server() {
     }
 
     let servers = Replicated::start(Server::redis7, 1).expect("a replica");
-    let (primary, url) = (servers.primary(), servers.primary().url());
+    let primary = servers.primary();
+    let url = servers.primary().url();
     let new = Member { program: tree, url: &url, confirm: None };
     let plain = Member { program: &released, ..new };
     let stated = Member { confirm: Some("degrading:1:60s"), ..plain };
@@ -243,7 +244,8 @@ fn assert_exclusive(server: &Server, key: &str) {
     let log: Vec<String> = raw(server, &["LRANGE", &format!("log:{key}"), "0", "-1"]);
     assert_eq!(log.len(), 4 * TURNS * 2, "{key}");
     // In sixths of the lock.
-    let (mut inside, mut last_fence) = (0, 0);
+    let mut inside = 0;
+    let mut last_fence = 0;
     for (at, line) in log.iter().enumerate() {
         let [event, kind, fence] = line.split(' ').collect::<Vec<_>>()[..] else {
             panic!("{line}")

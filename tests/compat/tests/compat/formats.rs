@@ -490,7 +490,8 @@ fn record_of_replicas_is_in_the_first_slot_of_its_shard() {
 #[test]
 fn stored_record_of_replicas_is_read() {
     let servers = Replicated::start(Server::redis7, 1).expect("a replica");
-    let (primary, replica) = (servers.primary(), servers.replica(0).addr());
+    let primary = servers.primary();
+    let replica = servers.replica(0).addr();
     let term = term(primary);
     let store = |text: &str| raw::<()>(primary, &["HSET", "tairlock:replicas", "needed", text]);
     let lock = |wait| client(primary).lock("k").ttl(TTL).wait(wait).acquire().map(drop);

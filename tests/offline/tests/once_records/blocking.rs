@@ -121,7 +121,8 @@ fn waiter_gets_the_result_without_another_read() {
 #[test]
 fn failure_before_a_commit_is_unknown_and_its_run_is_settled_by_name() {
     let store = TestStore::new();
-    let (client, once) = (store.client(), store.client().job::<u32>("k"));
+    let client = store.client();
+    let once = store.client().job::<u32>("k");
     let body = |_| {
         let reserved = client.versioned::<u32>("sold out").update(|left| Outcome::Ok(*left));
         client.versioned("balance").overwrite(&-30).and(reserved)

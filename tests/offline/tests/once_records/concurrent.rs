@@ -34,7 +34,8 @@ async fn fail(fault: Fault, body: impl AsyncFnOnce(&Client) -> Outcome<()>) -> T
     let store = TestStore::new();
     store.inject(fault.on("balance"));
     store.inject(Fault::slow(ms(10)).on("sold out").always());
-    let (client, once) = (store.client(), store.client().job("k"));
+    let client = store.client();
+    let once = store.client().job("k");
     store.run(once.run(|_| body(&client))).await.expect_err("the body fails");
     store.heal();
     store.advance(secs(2)).await;
@@ -81,7 +82,8 @@ async fn write_that_is_dropped_before_it_can_take_effect_blocks_no_key() {
 async fn write_that_outlives_the_body_leaves_the_outcome_unknown() {
     let store = TestStore::new();
     store.inject(Fault::slow(ms(30)).during(Operation::Write).on("balance"));
-    let (client, once) = (store.client(), store.client().job::<u32>("k"));
+    let client = store.client();
+    let once = store.client().job::<u32>("k");
     let mut kept = Box::pin(write(&client, 2));
     let body = async |_| {
         assert!(futures_util::poll!(&mut kept).is_pending());

@@ -187,7 +187,8 @@ async fn run_keeps_its_lock_and_stores_its_result_after_close() {
 async fn shutdown_waits_for_a_pending_record_and_a_closed_client_gives_up() {
     for heals in [true, false] {
         let store = TestStore::new();
-        let (client, once) = (store.client(), store.client().job("k"));
+        let client = store.client();
+        let once = store.client().job("k");
         let ran = store.run(once.run(|_| async {
             store.inject(Fault::outage());
             Outcome::Ok(7)
@@ -205,7 +206,8 @@ async fn shutdown_waits_for_a_pending_record_and_a_closed_client_gives_up() {
 #[tokio::test]
 async fn result_that_cannot_be_encoded_is_returned_and_not_repeated() {
     let (store, log) = (TestStore::new(), Log::start());
-    let (once, fees) = (store.client().job("k"), HashMap::from([((1, 2), 3)]));
+    let once = store.client().job("k");
+    let fees = HashMap::from([((1, 2), 3)]);
     assert_eq!(once.run(|_| async { Outcome::Ok(fees.clone()) }).await.unwrap(), fees);
     log.assert(&["was not recorded"]);
     assert_unknown(next_caller(&store).await);

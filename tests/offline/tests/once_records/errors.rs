@@ -64,7 +64,8 @@ async fn failed_call_is_unknown_only_after_a_commit() {
     for (name, call) in calls {
         for commits in [false, true] {
             let store = TestStore::new();
-            let (client, _busy) = (&store.client(), store.hold("busy"));
+            let client = &store.client();
+            let _busy = store.hold("busy");
             client.versioned("text").create(&"text".to_owned()).await.unwrap();
             let once = client.job("k");
             let failed = once.run(|attempt| async move {
@@ -93,7 +94,8 @@ async fn own_error_after_a_commit_is_unknown() {
         debit(client).await?;
         Err(DECLINED)
     }
-    let (client, log) = (TestStore::new().client(), Log::start());
+    let client = TestStore::new().client();
+    let log = Log::start();
     assert!(matches!(redeem(&client).await, Err(Error::NoDefaultClient)));
     log.assert(&["a write of a value has committed; if the body may repeat it, call `clear_unk"]);
     assert_unknown(redeem(&client).await);
@@ -140,7 +142,8 @@ fn every_kind_of_blocking_write_marks_the_run() {
 async fn body_clears_only_the_commits_that_it_has_made_so_far() {
     for commits_again in [false, true] {
         let store = TestStore::new();
-        let (client, _busy) = (&store.client(), store.hold("busy"));
+        let client = &store.client();
+        let _busy = store.hold("busy");
         let once = client.job::<u32>("k");
         let failed = once.run(|attempt| async move {
             debit(client).await?;

@@ -60,7 +60,8 @@ async fn only_the_retried_conflict_is_withdrawn() {
     ];
     for beside in cases {
         let (store, log, attempts) = (TestStore::new(), Log::start(), Runs::default());
-        let (client, once) = (&store.client(), store.client().job::<u32>("k"));
+        let client = &store.client();
+        let once = store.client().job::<u32>("k");
         let sibling = async {
             match beside {
                 SiblingCommits => client.versioned("other").overwrite(&1).await,

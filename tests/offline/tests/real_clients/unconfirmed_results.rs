@@ -16,7 +16,8 @@ const LARGE: usize = 1 << 20;
 
 /// Returns how often two callers pay if the replica misses the result, and is promoted at `failover`.
 async fn payments(size: usize, ttl: Duration, failover: Duration) -> u32 {
-    let ([owner, other], runs) = (machines(), Cell::new(0));
+    let [owner, other] = machines();
+    let runs = Cell::new(0);
     let pay = async |machine: &Machine, from| {
         sleep_until(ms(from)).await;
         let body = |_| async {

@@ -59,7 +59,8 @@ async fn any_enclosing_run_confirms_a_write() {
         [(BY_ONE, none, true), (none, BY_ONE, true), (none, none, false)]
     {
         let (store, client) = confirming(false);
-        let (outer, inner) = (client.job("a").confirm(outer), client.job("b").confirm(inner));
+        let outer = client.job("a").confirm(outer);
+        let inner = client.job("b").confirm(inner);
         let survived = outer.run(|_| inner.run(|_| survives(&store, wallet(&client)))).await;
         assert_eq!(survived.unwrap(), expected);
     }

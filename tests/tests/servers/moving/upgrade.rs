@@ -72,7 +72,8 @@ pub(super) fn fail_over(old: &Server, new: &Server) {
 
 /// Checks that locks pause, and then lets the record on `primary` say that they have for an hour.
 fn skip_pause(client: &dyn TestClient, primary: &Server) {
-    let (free, mut cli) = (LockOptions::new("free"), primary.cli());
+    let free = LockOptions::new("free");
+    let mut cli = primary.cli();
     let error = refusal(client, &free);
     assert!(matches!(error, Error::NotReplicated { .. }), "{error}");
     wait_until("the pause ends", || {

@@ -12,7 +12,8 @@ use crate::{LockResult, assert_send, client};
 #[optimistic_retry]
 async fn move_one(key: &str, to: &str, runs: &mut u32, conflicts: u32) -> LockResult<u64> {
     *runs += 1;
-    let (from, to) = (client().versioned::<u64>(key), client().versioned::<u64>(to));
+    let from = client().versioned::<u64>(key);
+    let to = client().versioned::<u64>(to);
     let seen = from.read().await?.expect("a number");
     if *runs <= conflicts {
         put(key, seen.value + 10).await;

@@ -261,7 +261,8 @@ async fn client_lock_or_value_that_opts_out_waits_for_no_replica() {
     let store = replicated();
     store.set_replicas(0);
     assert!(run!(store, store.client().lock("k").try_acquire()).is_err());
-    let (careless, careful) = (store.machine_with("a", |it| it.confirm(NONE)), store.client());
+    let careless = store.machine_with("a", |it| it.confirm(NONE));
+    let careful = store.client();
     for (lock, value) in [
         (careless.lock("k"), careless.versioned("n")),
         (careful.lock("k").confirm(NONE), careful.versioned("n").confirm(NONE)),
