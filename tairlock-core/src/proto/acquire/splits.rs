@@ -51,11 +51,12 @@ impl Splits {
         // round trips.
         let spare = left.saturating_sub(took.saturating_mul(3) / 2);
         let pause = took.saturating_mul(3).min(spare / 4).max(MIN_PAUSE);
-        match self.same_votes {
-            SAME_VOTES.. => AfterSplit::Busy,
-            _ if pause * 2 <= spare => AfterSplit::Retry(pause),
-            1 => AfterSplit::Undecided,
-            _ => AfterSplit::Busy,
+        if self.same_votes >= SAME_VOTES {
+            AfterSplit::Busy
+        } else if pause * 2 <= spare {
+            AfterSplit::Retry(pause)
+        } else {
+            AfterSplit::Undecided
         }
     }
 }
