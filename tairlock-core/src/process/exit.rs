@@ -72,6 +72,11 @@ impl ExitBarrier {
     /// Registers a request that the calling thread leaves to the background at `now`.
     pub(crate) fn delay(self: &Arc<Self>, now: Timestamp) -> ExitDelay {
         self.enlist_thread();
+        self.delay_process(now)
+    }
+
+    /// As [`Self::delay`], for a request that keeps no lock busy, so that the calling thread may end.
+    pub(crate) fn delay_process(self: &Arc<Self>, now: Timestamp) -> ExitDelay {
         let mut delays = self.lock();
         delays.count += 1;
         let number = delays.count;

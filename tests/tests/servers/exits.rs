@@ -87,7 +87,7 @@ fn exit_waits_for_the_release_of_a_distant_member() {
     let distant = Proxy::start(servers[2].addr()).expect("a proxy");
     distant.delay(Duration::from_millis(50));
     let url = [servers[0].url(), servers[1].url(), distant.url()].join(",");
-    for runtime in [TOKIO[0], "blocking"] {
+    for runtime in TOKIO {
         assert_eq!(keys_after_use_of(&url, &servers, runtime, "plain", "return"), 0, "{runtime}");
     }
 }
