@@ -1,4 +1,4 @@
-//! The library's warnings about replicas, eviction and quorums, as messages. The command line has no log.
+//! The library's warnings about replicas, eviction, quorums and sentinels, as messages. The command line has no log.
 
 use std::{fmt, sync::Once};
 
@@ -16,7 +16,8 @@ pub(super) fn listen() {
     _ = tracing::subscriber::set_global_default(Listener { unprotected: Once::new() });
 }
 
-/// Takes the warnings that name a `server`, with a `cause` or what it `evicts`, or as a member.
+/// Takes the warnings that name a `server`, with a `cause` or what it `evicts`, or as a member,
+/// and those that name a `sentinel`.
 struct Listener {
     /// The library warns of each primary of a cluster that cannot wait, and one line is enough.
     unprotected: Once,
@@ -32,13 +33,19 @@ impl Subscriber for Listener {
         let has = |name: &str| metadata.fields().field(name).is_some();
         metadata.is_event()
             && (metadata.target(), *metadata.level()) == ("tairlock", Level::WARN)
-            && has("server")
-            && (has("cause") || has("evicts") || is_of_member(metadata))
+            && (has("sentinel")
+                || has("server") && (has("cause") || has("evicts") || is_of_member(metadata)))
     }
 
     fn event(&self, event: &Event<'_>) {
         let mut warning = Warning::default();
         event.record(&mut warning);
+        if let Warning { sentinel: Some(sentinel), named, .. } = &warning {
+            return report(&format!(
+                "the sentinel {sentinel} disputes the primary, and names {named}; correct it, or \
+                 restart this command if it is right"
+            ));
+        }
         if is_of_member(event.metadata()) {
             let Warning { server, error, .. } = warning;
             return report(&format!("{server} does not vote: {error}; run `tairlock doctor`"));
@@ -69,6 +76,8 @@ struct Warning {
     server: String,
     cause: String,
     error: String,
+    sentinel: Option<String>,
+    named: String,
     evicts: Option<String>,
     /// A server without replicas has none.
     remedy: Option<String>,
@@ -79,6 +88,8 @@ impl Visit for Warning {
         match field.name() {
             "server" => value.clone_into(&mut self.server),
             "cause" => self.cause = in_flags(value),
+            "sentinel" => self.sentinel = Some(value.to_owned()),
+            "named" => value.clone_into(&mut self.named),
             "evicts" => self.evicts = Some(value.to_owned()),
             "remedy" => self.remedy = Some(in_flags(value)),
             _ => {}

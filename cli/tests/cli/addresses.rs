@@ -3,7 +3,8 @@
 use std::process::Command;
 
 use tairlock_tests::{
-    Proxy,
+    HANG_TIMEOUT, Proxy,
+    deployment::Sentinels,
     proxy::Fault,
     real_time::wait_until,
     server::{Certificates, Server},
@@ -147,6 +148,31 @@ fn listing_ignores_a_stray_sentinel() {
     proxies[2].always("PING", Fault::LoseRequest);
     let tied = cli.output(&["ls"]);
     assert!(tied.code == Some(125) && tied.stderr.contains("the sentinels disagree"), "{tied:?}");
+}
+
+#[test]
+fn run_reports_a_sentinel_that_disputes_its_primary() {
+    let [primary, empty] = [(); 2].map(|()| Server::redis7().start().expect("a server"));
+    let [right, stray] =
+        [&primary, &empty].map(|it| Sentinels::lone(Server::redis7(), it).expect("a sentinel"));
+    let service = Proxy::start(right.addr()).expect("a proxy");
+    let cli = Cli::new(&format!("redis-sentinel://{}#main", service.addr()));
+    let running = tempfile::NamedTempFile::new().expect("a file");
+    let script = format!("while [ -e '{}' ]; do sleep 0.1; done", running.path().display());
+    let run = std::thread::scope(|scope| {
+        let run = scope.spawn(|| cli.output(&["run", "job", "--ttl", "10m", "-c", &script]));
+        wait_until("a grant", || {
+            redis::cmd("EXISTS").arg("job").query(&mut primary.cli()) == Ok(true)
+        });
+        service.retarget(stray.addr());
+        service.cut();
+        service.clear();
+        assert!(service.wait_for("SENTINEL MASTER", 4, HANG_TIMEOUT));
+        drop(running);
+        run.join().expect("no panic")
+    });
+    let warning = format!("disputes the primary, and names {}", empty.addr());
+    assert_eq!((run.code, run.stderr.matches(&warning).count()), (Some(0), 1), "{run:?}");
 }
 
 #[test]
