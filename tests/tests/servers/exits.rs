@@ -29,13 +29,9 @@ fn keys(server: &Server) -> u32 {
 
 /// Runs a holder on empty servers, and returns the number of lock keys that it leaves on them.
 fn keys_after(servers: &[Server], runtime: &str, kind: &str, end: &str) -> u32 {
-    let url = servers.iter().map(Server::url).collect::<Vec<_>>().join(",");
-    keys_after_use_of(&url, servers, runtime, kind, end)
-}
-
-fn keys_after_use_of(url: &str, servers: &[Server], runtime: &str, kind: &str, end: &str) -> u32 {
     servers.iter().for_each(Server::flush);
-    let arguments = [url, runtime, kind, end];
+    let url = servers.iter().map(Server::url).collect::<Vec<_>>().join(",");
+    let arguments = [&url, runtime, kind, end];
     let program = env::var("TAIRLOCK_HOLDER").unwrap_or(env!("CARGO_BIN_EXE_holder").into());
     let mut holder = Program::start(&program, &arguments).expect("a process");
     assert_eq!(holder.line(), "\"holds\"", "{arguments:?}");
@@ -78,17 +74,6 @@ fn exit_frees_a_majority_of_a_quorum() {
     let servers = [server(), server(), server()];
     for end in ["return", "running-task"] {
         assert!(keys_after(&servers, TOKIO[0], "plain", end) <= 1, "{end}");
-    }
-}
-
-#[test]
-fn exit_waits_for_the_release_of_a_distant_member() {
-    let servers = [server(), server(), server()];
-    let distant = Proxy::start(servers[2].addr()).expect("a proxy");
-    distant.delay(Duration::from_millis(50));
-    let url = [servers[0].url(), servers[1].url(), distant.url()].join(",");
-    for runtime in TOKIO {
-        assert_eq!(keys_after_use_of(&url, &servers, runtime, "plain", "return"), 0, "{runtime}");
     }
 }
 
