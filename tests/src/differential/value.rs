@@ -106,24 +106,31 @@ fn passes_for_a_lost_write(stored: &StoredValue) -> bool {
 /// Returns the other replies that a server may give, with the store that each leaves.
 ///
 /// A script reads before it writes, so a full server still answers reads. A script deletes nothing if a
-/// number would round.
+/// number would round, and then finds an expiry before it finds a conflict.
 pub(super) fn alternatives(
     op: &Op,
     before: &Store,
     condition: Health,
     now: Timestamp,
 ) -> Vec<(Answer, Store)> {
-    let (Op::Value(ValueOp { key, action }), Health::OutOfMemory) = (op, condition) else {
-        return Vec::new();
-    };
+    let Op::Value(ValueOp { key, action }) = op else { return Vec::new() };
     let mut alternatives = Vec::new();
+    let is_rounded =
+        matches!(before.stored(key, now), Ok(Some(held)) if held.version >= FIRST_ROUNDED);
+    let is_unstated =
+        matches!(action, ValueAction::Swap { new, .. } if new.expiry == Expiry::Unstated);
+    if is_rounded && is_unstated && before.expires(key, now) != Some(Timestamp::NEVER) {
+        let refused = BackendError::new(BackendErrorKind::Config, "it has an expiry");
+        alternatives.push((Err(refused), before.clone()));
+    }
+    if condition != Health::OutOfMemory {
+        return alternatives;
+    }
     let answer = before.clone().apply(op, now);
     let meets_expiry = answer.as_ref().is_err_and(|it| it.kind() == BackendErrorKind::Config);
     if is_read(&answer) || meets_expiry {
         alternatives.push((answer, before.clone()));
     }
-    let is_rounded =
-        matches!(before.stored(key, now), Ok(Some(held)) if held.version >= FIRST_ROUNDED);
     if is_rounded && matches!(action, ValueAction::Remove { .. }) {
         let refused = BackendError::new(BackendErrorKind::OutOfMemory, "the store is full");
         alternatives.push((Err(refused), before.clone()));
