@@ -108,8 +108,13 @@ fn one_sentinel_vetoes_until_its_failover_ends(driver: &dyn Driver) {
     assert_unconfirmed(&*client, &lock("during"));
     assert_eq!(cmd("EXISTS").arg("during").query(&mut primary.cli()), Ok(false));
     let updated = counter.clone().confirm(CONFIRM.timeout(HANG_TIMEOUT)).update(add);
-    assert!(matches!(updated, Err(Error::MaybeCommitted { .. })), "{updated:?}");
-    assert_eq!(counter.read().expect("read").map(|it| it.value), Some(1));
+    // The client's watch of the dead replica may have met the veto first, which holds updates back.
+    let stored = match &updated {
+        Err(Error::MaybeCommitted { .. }) => 1,
+        Err(error) if error.to_string().contains("nothing was written") => 0,
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(counter.read().expect("read").map(|it| it.value), Some(stored));
 
     let waits = || {
         let stats: String =
@@ -129,11 +134,11 @@ fn one_sentinel_vetoes_until_its_failover_ends(driver: &dyn Driver) {
         scope.spawn(move || patient.update(add).expect("a confirmed update"));
         let before = waits();
         wait_until("the write waits too", || waits() > before + 12);
-        assert_eq!(counter.read().expect("read").map(|it| it.value), Some(1));
+        assert_eq!(counter.read().expect("read").map(|it| it.value), Some(stored));
         assert!(!waiters.iter().any(|waiter| waiter.is_finished()));
         set(leader, "failover-timeout", 1);
     });
-    assert_eq!(counter.read().expect("read").map(|it| it.value), Some(2));
+    assert_eq!(counter.read().expect("read").map(|it| it.value), Some(stored + 1));
 }
 
 /// The lock was granted, because a sentinel that had failed was taken for a dead one.
