@@ -1,6 +1,7 @@
 //! A round: the callers of one subject run a scenario for some time.
 
 use std::{
+    collections::BTreeSet,
     process,
     sync::Arc,
     time::{Duration, Instant},
@@ -78,11 +79,10 @@ impl<'a> Callers<'a> {
 
     /// Runs a round. Fails if two sections of a lock overlap, or if a counter misses an update.
     pub(crate) async fn run(&self, time: Duration) -> Result<Round> {
-        let key = self.key(0);
         if self.scenario.mode == Mode::Paced {
-            self.spread_permits(&key).await?;
+            self.spread_permits(&self.key(0)).await?;
         }
-        let counted = self.clients[0].count(&key).await?;
+        let counted = self.count().await?;
         let (before, began) = (Usage::now(self.urls)?, Instant::now());
         // The bare commands cannot wait for a lock.
         let callers = if self.subject == Subject::BareAlone { 1 } else { self.scenario.callers };
@@ -96,7 +96,7 @@ impl<'a> Callers<'a> {
         let fairness = shares().fold(f64::MAX, f64::min) / shares().fold(1.0, f64::max);
         let calls: Vec<Call> = calls.into_iter().flatten().collect();
         let expected = counted.map(|count| count + calls.len() as u64);
-        ensure!(self.clients[0].count(&key).await? == expected, "an update was lost");
+        ensure!(self.count().await? == expected, "an update was lost");
         let mut latencies: Vec<f64> = calls.iter().map(|call| call.latency.as_secs_f64()).collect();
         latencies.sort_by(f64::total_cmp);
         let takes_turns = self.scenario.is_contended && self.scenario.mode == Mode::Exclusive;
@@ -107,6 +107,13 @@ impl<'a> Callers<'a> {
             gaps: if takes_turns { gaps(&calls)? } else { Vec::new() },
             per_call: after.per(before, calls.len() as f64),
         })
+    }
+
+    /// Returns the sum of all counters; `None` for locks.
+    async fn count(&self) -> Result<Option<u64>> {
+        let keys: BTreeSet<_> = (0..self.scenario.callers).map(|caller| self.key(caller)).collect();
+        let counts = try_join_all(keys.iter().map(|key| self.clients[0].count(key))).await?;
+        Ok(counts.into_iter().sum())
     }
 
     /// Takes all permits at even intervals, so that they end one by one, as in a service that has run for a while.

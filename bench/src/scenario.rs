@@ -106,7 +106,16 @@ fn libraries(baseline: Subject, setting: Setting) -> Vec<Subject> {
 }
 
 pub(crate) fn all() -> Vec<Scenario> {
-    [free_locks(), busy_locks(), several_holders(), crowds(), counters(), runs_once()].concat()
+    [
+        free_locks(),
+        busy_locks(),
+        several_holders(),
+        crowds(),
+        counters(),
+        runs_once(),
+        with_replica(),
+    ]
+    .concat()
 }
 
 pub(crate) fn by_title(title: &str) -> Result<Scenario> {
@@ -215,18 +224,29 @@ fn crowds() -> Vec<Scenario> {
 
 /// The base is a bare lock and its release, which are two round trips.
 fn runs_once() -> Vec<Scenario> {
-    let payments = |from: &str, callers| {
-        let title = format!("Confirmed runs from {from}, at a round trip of 1 ms");
+    vec![own_keys("Work that runs once", 1, &[Bare, FirstRun, Replay])]
+}
+
+/// The primary is 1 ms away, and its replica 1 ms further.
+fn with_replica() -> Vec<Scenario> {
+    let replicated = |work: &str, callers, subjects: &[Subject]| {
+        let from = if callers == 1 { "one caller".into() } else { format!("{callers} callers") };
         Scenario {
             server: Kind::Replicated,
             round_trip: Duration::from_millis(1),
-            ..own_keys(title, callers, &[Bare, FirstRun, OneReplica, ConnectedReplicas])
+            ..own_keys(format!("With a replica: {work} from {from}"), callers, subjects)
         }
     };
+    let locks = [BareWait, Tairlock, TairlockSync];
     vec![
-        own_keys("Work that runs once", 1, &[Bare, FirstRun, Replay]),
-        payments("one task", 1),
-        payments("64 tasks", 64),
+        replicated("free locks", 1, &locks),
+        replicated("free locks", 64, &locks),
+        replicated("free locks", 256, &locks),
+        Scenario { mode: Mode::Several, ..replicated("100 locks at once", 1, &locks) },
+        replicated("updates", 1, &[IncrWait, Update]),
+        replicated("updates", 64, &[IncrWait, Update]),
+        replicated("runs", 1, &[BareWait, FirstRun]),
+        replicated("runs", 64, &[BareWait, FirstRun]),
     ]
 }
 

@@ -12,6 +12,12 @@ pub(crate) enum Mode {
     Permit,
     /// A permit that stays taken for a second, as one of [`RATE`].
     Paced,
+    /// The locks of [`several_keys`], all at once.
+    Several,
+}
+
+pub(crate) fn several_keys(key: &str) -> impl Iterator<Item = String> {
+    (0..100).map(move |number| format!("{key}:{number}"))
 }
 
 /// The size of the semaphore of [`Mode::Permit`].

@@ -28,12 +28,11 @@ pub(crate) enum Kind {
     Tls,
     /// Primaries of Redis 7 with equal shares of the slots.
     Cluster,
-    /// A primary of Redis 7 with two replicas.
+    /// A primary of Redis 7, and a replica at [`REPLICA_ROUND_TRIP`].
     Replicated,
 }
 
-/// The number of replicas of [`Kind::Replicated`].
-pub(crate) const REPLICAS: u32 = 2;
+const REPLICA_ROUND_TRIP: Duration = Duration::from_millis(1);
 
 /// Servers on loopback, which end with this value.
 #[derive(Default)]
@@ -93,7 +92,7 @@ impl Servers {
             servers.form_cluster()?;
         }
         if kind == Kind::Replicated {
-            servers.add_replicas(&program)?;
+            servers.add_replica(&program)?;
         }
         Ok(servers)
     }
@@ -111,12 +110,19 @@ impl Servers {
     pub(crate) fn at_distance(mut self, round_trip: Duration) -> Result<Self> {
         self.urls.clear();
         for server_port in std::mem::take(&mut self.ports) {
-            let (port, mut command) = (free_port()?, Command::new(env::current_exe()?));
-            let job = relay::Job { port, server_port, round_trip };
-            command.arg("--relay").arg(serde_json::to_string(&job)?);
-            self.spawn(command, port, plain_url(port))?;
+            self.spawn_relay(server_port, round_trip)?;
         }
         Ok(self)
+    }
+
+    /// Returns the port of the new relay.
+    fn spawn_relay(&mut self, server_port: u16, round_trip: Duration) -> Result<u16> {
+        let port = free_port()?;
+        let job = relay::Job { port, server_port, round_trip };
+        let mut command = Command::new(env::current_exe()?);
+        command.arg("--relay").arg(serde_json::to_string(&job)?);
+        self.spawn(command, port, plain_url(port))?;
+        Ok(port)
     }
 
     /// Starts a process, and waits until it serves `port`.
@@ -130,27 +136,26 @@ impl Servers {
         Ok(())
     }
 
-    /// Starts the replicas of the only server. Clients are not told of them.
-    fn add_replicas(&mut self, program: &str) -> Result<()> {
+    /// Starts the replica of the only server. Clients are not told of it.
+    fn add_replica(&mut self, program: &str) -> Result<()> {
         let primary = self.urls[0].clone();
         query::<()>(&primary, "CONFIG SET repl-diskless-sync-delay 0")?;
-        for _ in 0..REPLICAS {
-            let (port, mut command) = (free_port()?, Command::new(program));
-            command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
-            command.args(["--replicaof", "127.0.0.1", &self.ports[0].to_string()]);
-            command.args(["--repl-diskless-load", "swapdb"]);
-            self.spawn(command, port, plain_url(port))?;
-        }
+        let relay = self.spawn_relay(self.ports[0], REPLICA_ROUND_TRIP)?;
+        let port = free_port()?;
+        let mut command = Command::new(program);
+        command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
+        command.args(["--replicaof", "127.0.0.1", &relay.to_string()]);
+        command.args(["--repl-diskless-load", "swapdb"]);
+        self.spawn(command, port, plain_url(port))?;
         self.urls.truncate(1);
         self.ports.truncate(1);
         let acked = || -> Result<(u32,)> {
             let mut connection = redis::Client::open(&*primary)?.get_connection()?;
             let mut write = redis::pipe();
-            write.set("ready", 1).ignore().cmd("WAIT").arg(REPLICAS).arg(10);
+            write.set("ready", 1).ignore().cmd("WAIT").arg(1).arg(10);
             Ok(write.query(&mut connection)?)
         };
-        wait_until(|| acked().is_ok_and(|it| it == (REPLICAS,)))
-            .context("a replica does not follow")
+        wait_until(|| acked().is_ok_and(|it| it == (1,))).context("the replica does not follow")
     }
 
     fn form_cluster(&self) -> Result<()> {

@@ -1,19 +1,19 @@
 //! The floors: the commands of a lock on redis-rs, with a constant token and without a timeout.
 
-use std::time::Duration;
+use std::{sync::Mutex, time::Duration};
 
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
 use redis::{
-    AsyncConnectionConfig, Cmd, IntoConnectionInfo as _, Value, aio::MultiplexedConnection, cmd,
-    io::tcp::TcpSettings,
+    AsyncConnectionConfig, Cmd, IntoConnectionInfo as _, Pipeline, Value,
+    aio::MultiplexedConnection, cmd, io::tcp::TcpSettings,
 };
 use tairlock_core::key::slot::slot;
 
 use super::{Client, POOL_SIZE};
 use crate::{
-    section::{Mode, PERMITS, Section},
+    section::{Mode, PERMITS, Section, several_keys},
     servers::slots_per_node,
 };
 
@@ -96,6 +96,75 @@ impl Client for Multiplexed {
         }
         section.run().await?;
         self.send(self.release.on(&[key]).arg(TOKEN)).await
+    }
+}
+
+/// A connection for each caller, for commands that block it or keep state on it.
+pub(super) struct Exclusive {
+    url: String,
+    idle: Mutex<Vec<MultiplexedConnection>>,
+}
+
+impl Exclusive {
+    pub(super) fn new(url: &str) -> Self {
+        Self { url: url.into(), idle: Mutex::default() }
+    }
+
+    pub(super) async fn take(&self) -> Result<MultiplexedConnection> {
+        let idle = self.idle.lock().expect("no panic").pop();
+        match idle {
+            Some(connection) => Ok(connection),
+            None => connect(&self.url).await,
+        }
+    }
+
+    pub(super) fn give_back(&self, connection: MultiplexedConnection) {
+        self.idle.lock().expect("no panic").push(connection);
+    }
+
+    /// Sends `pipeline`, and checks that each of its commands has succeeded.
+    pub(super) async fn send(&self, pipeline: &Pipeline) -> Result<()> {
+        let mut connection = self.take().await?;
+        let replies: Vec<Value> = pipeline.query_async(&mut connection).await?;
+        self.give_back(connection);
+        replies.iter().try_for_each(check)
+    }
+}
+
+pub(super) fn wait() -> Cmd {
+    cmd("WAIT").arg(1).arg(5_000).take()
+}
+
+/// The locks and one `WAIT` in a pipeline.
+pub(super) struct Confirmed {
+    connections: Exclusive,
+    release: Script,
+    ttl: Duration,
+}
+
+impl Confirmed {
+    pub(super) async fn connect(url: &str, ttl: Duration) -> Result<Self> {
+        let release = Script::load(RELEASE, &[url]).await?;
+        Ok(Self { connections: Exclusive::new(url), release, ttl })
+    }
+}
+
+#[async_trait]
+impl Client for Confirmed {
+    async fn call(&self, key: &str, section: &mut Section) -> Result<()> {
+        let keys = match section.mode {
+            Mode::Several => several_keys(key).collect(),
+            _ => vec![key.to_owned()],
+        };
+        let mut acquire = redis::pipe();
+        let mut release = redis::pipe();
+        for key in &keys {
+            acquire.add_command(set(key, self.ttl));
+            release.add_command(self.release.on(&[key])).arg(TOKEN);
+        }
+        self.connections.send(acquire.add_command(wait())).await?;
+        section.run().await?;
+        self.connections.send(&release).await
     }
 }
 

@@ -1,16 +1,16 @@
 //! Counters without a library.
 
-use std::sync::Mutex;
-
 use anyhow::{Result, bail};
 use async_trait::async_trait;
 use redis::{Value, aio::MultiplexedConnection, cmd, from_redis_value};
 
 use super::{
     Client,
-    bare::{Script, connect},
+    bare::{Exclusive, Script, connect, wait},
 };
 use crate::section::{Mode, Section, work};
+
+const INCR: &str = "return redis.call('INCR', KEYS[1])";
 
 async fn get(key: &str, mut connection: MultiplexedConnection) -> Result<Option<u64>> {
     let count: Option<u64> = cmd("GET").arg(key).query_async(&mut connection).await?;
@@ -22,8 +22,7 @@ pub(super) struct LuaIncr(MultiplexedConnection, Script);
 
 impl LuaIncr {
     pub(super) async fn connect(url: &str) -> Result<Self> {
-        let script = Script::load("return redis.call('INCR', KEYS[1])", &[url]).await?;
-        Ok(Self(connect(url).await?, script))
+        Ok(Self(connect(url).await?, Script::load(INCR, &[url]).await?))
     }
 }
 
@@ -35,6 +34,22 @@ impl Client for LuaIncr {
 
     async fn count(&self, key: &str) -> Result<Option<u64>> {
         get(key, self.0.clone()).await
+    }
+}
+
+/// The same script and a `WAIT` in a pipeline.
+pub(super) struct IncrWait(Exclusive, Script);
+
+impl IncrWait {
+    pub(super) async fn connect(url: &str) -> Result<Self> {
+        Ok(Self(Exclusive::new(url), Script::load(INCR, &[url]).await?))
+    }
+}
+
+#[async_trait]
+impl Client for IncrWait {
+    async fn call(&self, key: &str, _: &mut Section) -> Result<()> {
+        self.0.send(redis::pipe().add_command(self.1.on(&[key])).ignore().add_command(wait())).await
     }
 }
 
@@ -74,38 +89,25 @@ impl Client for Excas {
 }
 
 /// A transaction with `WATCH`, which needs a connection for each caller.
-pub(super) struct Watch {
-    url: String,
-    idle: Mutex<Vec<MultiplexedConnection>>,
-}
-
-impl Watch {
-    pub(super) fn new(url: &str) -> Self {
-        Self { url: url.into(), idle: Mutex::default() }
-    }
-}
+pub(super) struct Watch(pub(super) Exclusive);
 
 #[async_trait]
 impl Client for Watch {
     async fn call(&self, key: &str, _: &mut Section) -> Result<()> {
-        let idle = self.idle.lock().expect("no panic").pop();
-        let mut connection = match idle {
-            Some(connection) => connection,
-            None => connect(&self.url).await?,
-        };
+        let mut connection = self.0.take().await?;
         loop {
             let (mut read, mut write) = (redis::pipe(), redis::pipe());
             read.cmd("WATCH").arg(key).ignore().get(key);
             let (count,): (Option<u64>,) = read.query_async(&mut connection).await?;
             write.atomic().set(key, count.unwrap_or(0) + 1);
             if write.query_async::<Value>(&mut connection).await? != Value::Nil {
-                self.idle.lock().expect("no panic").push(connection);
+                self.0.give_back(connection);
                 return Ok(());
             }
         }
     }
 
     async fn count(&self, key: &str) -> Result<Option<u64>> {
-        get(key, connect(&self.url).await?).await
+        get(key, self.0.take().await?).await
     }
 }

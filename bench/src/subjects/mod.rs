@@ -12,12 +12,8 @@ use anyhow::Result;
 use async_trait::async_trait;
 pub(crate) use peers::Setting;
 use serde::{Deserialize, Serialize};
-use tairlock::Confirm;
 
-use crate::{
-    section::{Mode, Section},
-    servers::REPLICAS,
-};
+use crate::section::{Mode, Section};
 
 /// The connections of a blocking client.
 const POOL_SIZE: u32 = 8;
@@ -46,6 +42,7 @@ pub(crate) enum Subject {
     BareAlone,
     BareBlocking,
     BareCluster,
+    BareWait,
     ScriptPair,
     Blpop,
     BareQueue,
@@ -54,18 +51,18 @@ pub(crate) enum Subject {
     TairlockSync,
     Polling,
     Attribute,
+    Unconfirmed,
     Rslock(Setting),
     Rlock(Setting),
     Redlock,
     AsyncRedisLock(Setting),
     Distkit(Setting),
     FirstRun,
-    OneReplica,
-    ConnectedReplicas,
     Replay,
     Update,
     UpdateAttribute,
     LuaIncr,
+    IncrWait,
     Excas,
     Watch,
 }
@@ -91,6 +88,7 @@ impl Subject {
         let name = match self {
             Self::Bare | Self::BareBlocking | Self::BareCluster => "bare commands",
             Self::BareAlone => "bare commands of one task",
+            Self::BareWait => "bare commands and WAIT",
             Self::ScriptPair => "two bare scripts",
             Self::Blpop => "BLPOP, without a lease",
             Self::BareQueue => "a bare queue",
@@ -98,9 +96,8 @@ impl Subject {
             Self::Polling => "tairlock, without notifications",
             Self::TairlockSync => "tairlock-sync",
             Self::Attribute | Self::UpdateAttribute => "tairlock, attribute",
+            Self::Unconfirmed => "tairlock, unconfirmed",
             Self::FirstRun => "tairlock, a first run",
-            Self::OneReplica => "tairlock, with replicas(1)",
-            Self::ConnectedReplicas => "tairlock, with connected_of(2)",
             Self::Replay => "tairlock, a replay",
             Self::Rslock(_) => "rslock",
             Self::Rlock(_) => "rlock",
@@ -108,6 +105,7 @@ impl Subject {
             Self::AsyncRedisLock(_) => "async-redis-lock",
             Self::Distkit(_) => "distkit",
             Self::LuaIncr => "INCR in a script",
+            Self::IncrWait => "INCR and WAIT",
             Self::Excas => "EXCAS loop",
             Self::Watch => "WATCH loop",
         };
@@ -139,6 +137,7 @@ impl Subject {
             }
             Self::BareBlocking => Arc::new(bare::Pooled::connect(urls, ttl).await?),
             Self::BareCluster => Arc::new(bare::Sharded::connect(urls, ttl).await?),
+            Self::BareWait => Arc::new(bare::Confirmed::connect(&urls[0], ttl).await?),
             Self::Blpop => Arc::new(bare::Blpop(bare::connect(&urls[0]).await?)),
             Self::BareQueue => Arc::new(queue::Queue::connect(&urls[0], ttl).await?),
             Self::Tairlock => Arc::new(own::Guards(own::connect(urls).await?, ttl)),
@@ -151,13 +150,11 @@ impl Subject {
             }
             Self::TairlockSync => Arc::new(own::Blocking::connect(urls, ttl)?),
             Self::Attribute => Arc::new(own::Attribute(own::connect(urls).await?)),
+            Self::Unconfirmed => {
+                let builder = tairlock::Client::builder().confirm(tairlock::Confirm::none());
+                Arc::new(own::Attribute(builder.url(&urls[0]).build().await?))
+            }
             Self::FirstRun => Arc::new(own::Once(own::connect(urls).await?, Some(0.into()))),
-            Self::OneReplica => {
-                Arc::new(own::Once::confirmed(&urls[0], Confirm::replicas(1)).await?)
-            }
-            Self::ConnectedReplicas => {
-                Arc::new(own::Once::confirmed(&urls[0], Confirm::connected_of(REPLICAS)).await?)
-            }
             Self::Replay => Arc::new(own::Once(own::connect(urls).await?, None)),
             Self::Update => Arc::new(own::Updates(own::connect(urls).await?)),
             Self::UpdateAttribute => Arc::new(own::UpdateAttribute(own::connect(urls).await?)),
@@ -171,8 +168,9 @@ impl Subject {
                 Arc::new(peers::Distkit::connect(&urls[0], ttl, setting).await?)
             }
             Self::LuaIncr => Arc::new(counters::LuaIncr::connect(&urls[0]).await?),
+            Self::IncrWait => Arc::new(counters::IncrWait::connect(&urls[0]).await?),
             Self::Excas => Arc::new(counters::Excas(bare::connect(&urls[0]).await?)),
-            Self::Watch => Arc::new(counters::Watch::new(&urls[0])),
+            Self::Watch => Arc::new(counters::Watch(bare::Exclusive::new(&urls[0]))),
         })
     }
 }

@@ -7,10 +7,10 @@ use std::{
 
 use anyhow::Result;
 use async_trait::async_trait;
-use tairlock::{Confirm, distributed_lock, optimistic_retry};
+use tairlock::{distributed_lock, optimistic_retry};
 
 use super::{Client, POOL_SIZE, hold};
-use crate::section::{Mode, PERMITS, RATE, Section, work};
+use crate::section::{Mode, PERMITS, RATE, Section, several_keys, work};
 
 const WAIT: Duration = Duration::from_secs(60);
 
@@ -30,6 +30,9 @@ impl Client for Guards {
         let (client, ttl) = (&self.0, self.1);
         match section.mode {
             Mode::Exclusive => hold!(client.lock(key).ttl(ttl).wait(WAIT).acquire(), section),
+            Mode::Several => {
+                hold!(client.lock_all(several_keys(key)).ttl(ttl).wait(WAIT).acquire(), section)
+            }
             Mode::Read => hold!(client.rw_lock(key).ttl(ttl).wait(WAIT).read(), section),
             Mode::Paced => {
                 let permit =
@@ -74,6 +77,12 @@ impl Blocking {
 #[async_trait]
 impl Client for Blocking {
     async fn call(&self, key: &str, section: &mut Section) -> Result<()> {
+        if section.mode == Mode::Several {
+            let guard = self.0.lock_all(several_keys(key)).ttl(self.1).wait(WAIT).acquire()?;
+            section.run().await?;
+            _ = guard.release()?;
+            return Ok(());
+        }
         let guard = self.0.lock(key).ttl(self.1).wait(WAIT).acquire()?;
         section.run().await?;
         _ = guard.release()?;
@@ -83,14 +92,6 @@ impl Client for Blocking {
 
 /// With a counter, each call has a new key and runs. Without one, all calls but the first are replays.
 pub(super) struct Once(pub(super) tairlock::Client, pub(super) Option<AtomicU64>);
-
-impl Once {
-    /// Returns first runs whose locks and records wait for replicas, as those of payments do.
-    pub(super) async fn confirmed(url: &str, confirm: Confirm) -> Result<Self> {
-        let client = tairlock::Client::builder().url(url).confirm(confirm).build().await?;
-        Ok(Self(client, Some(0.into())))
-    }
-}
 
 #[async_trait]
 impl Client for Once {

@@ -99,7 +99,7 @@ impl Client for Rlock {
         match section.mode {
             Mode::Exclusive => hold!(client.acquire_mutex_with_options(key, options), section),
             Mode::Read => hold!(client.acquire_read_with_options(key, options), section),
-            Mode::Permit | Mode::Paced => bail!("rlock has no semaphore"),
+            _ => bail!("rlock has only plain locks and readers"),
         }
     }
 }
@@ -144,7 +144,7 @@ impl Client for Distkit {
         match section.mode {
             Mode::Exclusive => hold!(Mutex::new(options).lock(), section),
             Mode::Read => hold!(RwLock::new(options).read(), section),
-            Mode::Permit | Mode::Paced => bail!("distkit has no semaphore"),
+            _ => bail!("distkit has only plain locks and readers"),
         }
     }
 }
