@@ -190,7 +190,7 @@ fn pages_and_examples_log_in_the_background() {
     sources.extend(["examples", "integrations"].into_iter().flat_map(|it| files(it, ".rs")));
     sources.extend(published());
     let mut count = 0;
-    for file in sources.iter().filter(|it| it.name() != "UPGRADING.md") {
+    for file in sources.iter().filter(|it| it.name() != "CHANGELOG.md") {
         let lines: Vec<_> = file.text.lines().collect();
         for logger in lines.windows(3).filter(|it| it[1].contains("tracing_subscriber::fmt")) {
             count += 1;
