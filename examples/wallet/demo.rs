@@ -8,7 +8,7 @@ mod service;
 use anyhow::Result;
 use tairlock::Client;
 
-use self::service::{bank::Bank, log_in_background, serve};
+use self::service::{bank::Bank, log_in_background, record_metrics, serve};
 
 fn main() -> Result<()> {
     if std::env::var_os("TAIRLOCK_URL").is_some() {
@@ -21,5 +21,6 @@ fn main() -> Result<()> {
 #[tokio::main]
 async fn serve_from_memory() -> Result<()> {
     tracing::warn!("TAIRLOCK_URL is not set: this instance keeps everything in its memory");
-    serve(Client::in_memory(), Bank(Client::in_memory())).await
+    let metrics = record_metrics()?;
+    serve(Client::in_memory(), Bank(Client::in_memory()), metrics).await
 }

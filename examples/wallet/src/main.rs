@@ -48,12 +48,12 @@ impl Drop for Flush {
 
 #[tokio::main]
 async fn serve_from_env() -> Result<()> {
-    serve(Client::builder().env().build_lazy()?, Bank::from_env()?).await
+    let metrics = record_metrics()?;
+    serve(Client::builder().env().build_lazy()?, Bank::from_env()?, metrics).await
 }
 
 /// Answers requests and runs the sweep, until SIGTERM or Ctrl-C.
-pub(crate) async fn serve(client: Client, bank: Bank) -> Result<()> {
-    let metrics = record_metrics()?;
+pub(crate) async fn serve(client: Client, bank: Bank, metrics: PrometheusHandle) -> Result<()> {
     let wallets = Wallets::new(client.clone(), bank);
     let mut sigterm = signal(SignalKind::terminate())?;
 
@@ -82,7 +82,9 @@ pub(crate) async fn serve(client: Client, bank: Bank) -> Result<()> {
 }
 
 /// Without a recorder, the counter of overdue payments reaches no alert.
-fn record_metrics() -> Result<PrometheusHandle> {
+///
+/// Call this before the first client is built, which describes its metrics to the recorder.
+pub(crate) fn record_metrics() -> Result<PrometheusHandle> {
     let buckets = [0.01, 0.1, 1.0, 10.0];
     let metrics = PrometheusBuilder::new().set_buckets(&buckets)?.install_recorder()?;
     let upkeep = metrics.clone();

@@ -2,14 +2,15 @@
 //!
 //! Only the idempotency layer keeps it from charging twice. Each charge is a line of `FOLDER/charges`.
 //! An order with `early` or `late` in its name stops before or after its charge, while `FOLDER/stop` exists.
+//! With the variable `RERUN`, a retry executes an unfinished request again.
 
 use std::{env, fs::File, io::Write as _, path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, bail};
-use example_shop::{print_line, shut_down, shutdown_signal};
 use tairlock::{Client, Error, distributed_lock};
 use tairlock_tests::{HANG_TIMEOUT, LONG_TIMEOUT};
-use tairlock_tower::Idempotency;
+use tairlock_tower::{Idempotency, OnIncomplete, OnLost};
+use tokio::signal::unix::{SignalKind, signal};
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 
@@ -58,6 +59,30 @@ fn account(authorization: &[u8]) -> Option<String> {
     Some(str::from_utf8(authorization).ok()?.strip_prefix("Bearer ")?.to_owned())
 }
 
+/// Returns a future that resolves on Ctrl-C or SIGTERM.
+fn shutdown_signal() -> std::io::Result<impl Future<Output = ()>> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    })
+}
+
+/// Waits for `requests`, and then for all other work under a lock.
+async fn shut_down(client: &Client, requests: impl Future<Output = ()>) {
+    _ = tokio::time::timeout(HANG_TIMEOUT, requests).await;
+    let is_clean = client.shutdown(HANG_TIMEOUT).await;
+    print_line(if is_clean { "everything is released" } else { "some work has not finished" });
+}
+
+fn print_line(line: &str) {
+    // A closed standard output is no reason to stop.
+    _ = writeln!(std::io::stdout(), "{line}");
+}
+
 #[actix_web::main]
 async fn main() -> anyhow::Result<()> {
     let [framework, port, url, folder] = &env::args().skip(1).collect::<Vec<_>>()[..] else {
@@ -67,7 +92,10 @@ async fn main() -> anyhow::Result<()> {
     let locks = builder.response_timeout(LONG_TIMEOUT).build().await?;
     let idempotency = Idempotency::new(locks.clone()).required(true).retry_statuses(true);
     let idempotency = idempotency.replay_server_errors(true);
-    let idempotency = idempotency.ttl(Duration::from_secs(3)).wait(Duration::ZERO);
+    let mut idempotency = idempotency.ttl(Duration::from_secs(3)).wait(Duration::ZERO);
+    if env::var_os("RERUN").is_some() {
+        idempotency = idempotency.on_incomplete(OnIncomplete::Rerun).on_lost(OnLost::Finish);
+    }
     let bank = Bank { locks, folder: folder.into() };
     let address = ("127.0.0.1", port.parse().context("the port")?);
     match framework.as_str() {
@@ -99,7 +127,7 @@ async fn on_axum(bank: Bank, idempotency: Idempotency, address: (&str, u16)) -> 
         _ = server.await;
         idempotency.close().await;
     };
-    shut_down(&locks, HANG_TIMEOUT, requests).await;
+    shut_down(&locks, requests).await;
     Ok(())
 }
 
@@ -132,7 +160,7 @@ async fn on_actix(
     actix_web::rt::spawn(async move {
         shutdown.await;
         print_line("stopping");
-        shut_down(&locks, HANG_TIMEOUT, idempotency.close()).await;
+        shut_down(&locks, idempotency.close()).await;
         handle.stop(true).await;
     });
     Ok(server.await?)

@@ -1,32 +1,90 @@
-//! Tests of one request with an `Idempotency-Key` that is sent many times to several shops, some of which
-//! crash.
+//! One request with an `Idempotency-Key`, which is sent to several processes that stop, pause or crash.
 
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::{fs, net::SocketAddr, path::PathBuf};
 
-use tokio::task::JoinSet;
+use tairlock_tests::{Server, program::Program, real_time::wait_until, server::free_port};
+use tempfile::TempDir;
+use tokio::task::{JoinHandle, JoinSet};
 
 use crate::{
-    example_shops::{JSON, Ledger, ONE_MUG, Statement, checkout_path},
-    http_client::{Connection, Response, request, try_post},
+    http_client::{Connection, Response, SendResult, request, try_post},
     services::{FRAMEWORKS, Framework},
     start_server, with_timeout,
 };
 
-const HEADERS: [(&str, &str); 2] = [JSON, ("idempotency-key", "\"k\"")];
-const RECEIPT: (u16, &str) = (201, r#"{"order":7,"sku":"mug","quantity":1,"left":9}"#);
-const PAID_ALREADY: (u16, &str) = (409, r#"{"error":"paid already"}"#);
+const PATH: &str = "/v1/charges";
+const HEADERS: [(&str, &str); 2] = [("authorization", "Bearer ada"), ("idempotency-key", "k")];
+/// An instance stops before it charges this order, while its folder has the file `stop`.
+const ORDER: &str = "description=early";
+const RECEIPT: (u16, &str) = (201, r#"{"object":"charge","id":"early"}"#);
 
-/// Sends one request until it has 1,000 responses on 100 connections, not counting 409 `in-flight`.
-async fn send_a_thousand(shops: [SocketAddr; 2]) -> Vec<Response> {
+/// A process of the program `payments`.
+struct Instance {
+    program: Program,
+    addr: SocketAddr,
+    folder: TempDir,
+}
+
+impl Instance {
+    fn start(framework: Framework, server: &Server, variables: &[(&str, &str)]) -> Self {
+        let folder = TempDir::new().expect("a folder");
+        let addr = SocketAddr::from(([127, 0, 0, 1], free_port()));
+        let name = format!("{framework:?}").to_lowercase();
+        let path = folder.path().to_str().expect("text");
+        let arguments = [&name, &addr.port().to_string(), &server.url(), path];
+        let program = Program::start_with(env!("CARGO_BIN_EXE_payments"), &arguments, variables);
+        let program = program.expect("a process");
+        assert_eq!(program.line(), "listening");
+        Self { program, addr, folder }
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    fn charges(&self) -> usize {
+        fs::read_to_string(self.file("charges")).unwrap_or_default().lines().count()
+    }
+
+    /// Sends the request, and returns once its handler waits for `go_on`.
+    fn begin(&self, mut connection: Connection) -> JoinHandle<SendResult> {
+        fs::write(self.file("stop"), "").expect("a file");
+        let charge = request("POST", PATH, &HEADERS, ORDER);
+        let sent = tokio::spawn(async move { connection.send(charge).await });
+        wait_until("the handler has begun", || self.file("stopped-early").exists());
+        sent
+    }
+
+    fn go_on(&self) {
+        fs::remove_file(self.file("stop")).expect("a file");
+    }
+
+    /// Repeats the request for as long as the response invites that.
+    async fn retry(&self) -> Response {
+        with_timeout(async {
+            loop {
+                let sent = try_post(self.addr, PATH, &HEADERS, ORDER).await;
+                let response = sent.expect("a response");
+                if response.header("retry-after").is_none() {
+                    return response;
+                }
+            }
+        })
+        .await
+    }
+}
+
+/// Returns 1,000 final responses to the request, from 100 connections.
+async fn send_a_thousand(instances: [SocketAddr; 2]) -> Vec<Response> {
     let mut connections = JoinSet::new();
     for nth in 0..100 {
         connections.spawn(async move {
-            let mut connection = Connection::open(shops[nth % 2]).await;
+            let mut connection = Connection::open(instances[nth % 2]).await;
             let mut responses = Vec::new();
             while responses.len() < 10 {
-                let checkout = request("POST", &checkout_path(7), &HEADERS, ONE_MUG);
-                let response = connection.send(checkout).await.expect("a response");
-                if !response.body.contains("#in-flight") {
+                let charge = request("POST", PATH, &HEADERS, ORDER);
+                let response = connection.send(charge).await.expect("a response");
+                if response.kind_or_body() != "in-flight" {
                     responses.push(response);
                 }
             }
@@ -38,156 +96,71 @@ async fn send_a_thousand(shops: [SocketAddr; 2]) -> Vec<Response> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn thousand_duplicates_execute_once() {
-    // The last pair shares the record too, although one shop is axum's and the other one actix's.
-    let pairs =
-        [[Framework::Axum, Framework::Axum], [Framework::Actix, Framework::Actix], FRAMEWORKS];
-    for pair in pairs {
+    for pair in [[Framework::Axum; 2], [Framework::Actix; 2], FRAMEWORKS] {
         let server = start_server();
-        let ledger = Ledger::connect(&server).await;
-        ledger.create_stock(10).await;
-        let shops = pair.map(|framework| framework.start_shop(Some(&server), 50));
-        let responses = send_a_thousand([shops[0].addr, shops[1].addr]).await;
-        assert_eq!(responses.len(), 1000);
+        let instances = pair.map(|framework| Instance::start(framework, &server, &[]));
+        let responses = send_a_thousand(instances.each_ref().map(|it| it.addr)).await;
         for response in &responses {
             assert_eq!((response.status, response.body.as_str()), RECEIPT, "{pair:?}");
             assert_eq!(response.header("content-type"), Some("application/json"));
         }
-        let is_original = |response: &&Response| response.header("idempotency-replayed").is_none();
-        let originals = responses.iter().filter(is_original).count();
-        assert_eq!((originals, ledger.payments().await), (1, 1), "{pair:?}");
+        let originals = responses.iter().filter(|it| it.header("idempotency-replayed").is_none());
+        assert_eq!(originals.count(), 1, "{pair:?}");
+        assert_eq!(instances.iter().map(Instance::charges).sum::<usize>(), 1, "{pair:?}");
     }
 }
 
-/// Asserts the response to a request that began at another shop, once its lease has ended.
-async fn assert_retry_gets(addr: SocketAddr, expected: (u16, &str)) {
-    let retry =
-        async || try_post(addr, &checkout_path(7), &HEADERS, ONE_MUG).await.expect("a response");
-    let response = with_timeout(async {
-        loop {
-            let response = retry().await;
-            if !response.body.contains("#in-flight") {
-                return response;
-            }
-            // The request may be in progress as long as the lease lasts.
-            assert_eq!((response.status, response.header("retry-after")), (409, Some("1")));
-        }
-    })
-    .await;
-    assert_eq!((response.status, response.body.as_str()), expected);
-    assert_eq!(retry().await.body, response.body, "the same response again");
-}
-
-async fn check_crash_during_request(framework: Framework) {
-    let server = start_server();
-    let ledger = Ledger::connect(&server).await;
-    ledger.create_stock(10).await;
-    let [mut crashing, other] =
-        [3_600_000, 1].map(|payment_ms| framework.start_shop(Some(&server), payment_ms));
-    let addr = crashing.addr;
-    let cut =
-        tokio::spawn(async move { try_post(addr, &checkout_path(7), &HEADERS, ONE_MUG).await });
-    ledger.wait_until_reserved("7").await;
-    crashing.process.kill();
-    assert!(with_timeout(cut).await.expect("no panic").is_err(), "the connection breaks");
-    assert_retry_gets(other.addr, RECEIPT).await;
-    assert_eq!(ledger.payments().await, 1, "{framework:?}");
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn request_cut_off_by_a_crash_is_completed_by_its_retry() {
-    tokio::join!(
-        check_crash_during_request(Framework::Axum),
-        check_crash_during_request(Framework::Actix)
-    );
-}
-
-async fn check_retry_after_sweep(framework: Framework) {
-    let (server, statement) = (start_server(), Statement::new());
-    let ledger = Ledger::connect(&server).await;
-    ledger.create_stock(10).await;
-    let [mut crashing, sweeping] =
-        [3_600_000, 1].map(|payment_ms| framework.deploy(&server.url(), &statement, payment_ms));
-    let addr = crashing.addr;
-    tokio::spawn(async move { try_post(addr, &checkout_path(7), &HEADERS, ONE_MUG).await });
-    ledger.wait_until_reserved("7").await;
-    crashing.process.kill();
-    with_timeout(async { while ledger.payments().await == 0 {} }).await;
-    assert_retry_gets(sweeping.addr, PAID_ALREADY).await;
-    assert_eq!(ledger.sales().await, (9, vec![(7, 1)]), "{framework:?}");
-}
-
-/// The retry got `unfinished` for a week, although the order was charged.
-#[tokio::test(flavor = "multi_thread")]
-async fn retry_after_a_crash_and_the_sweep_finds_the_order_paid() {
-    tokio::join!(
-        check_retry_after_sweep(Framework::Axum),
-        check_retry_after_sweep(Framework::Actix)
-    );
-}
-
-async fn check_pause_during_request(framework: Framework) {
-    let server = start_server();
-    let ledger = Ledger::connect(&server).await;
-    ledger.create_stock(10).await;
-    let [paused, other] =
-        [3_600_000, 1].map(|payment_ms| framework.start_shop(Some(&server), payment_ms));
-    let addr = paused.addr;
-    let late =
-        tokio::spawn(async move { try_post(addr, &checkout_path(7), &HEADERS, ONE_MUG).await });
-    ledger.wait_until_reserved("7").await;
-    paused.process.pause();
-    assert_retry_gets(other.addr, RECEIPT).await;
-    // After the pause, it finds the record of the retry in place of its own.
-    paused.process.resume();
-    let late = with_timeout(late).await.expect("no panic").expect("a response");
-    assert_eq!((late.status, late.header("retry-after")), (503, None), "{framework:?}: {late:?}");
-    assert!(late.body.contains("#overtaken"), "{}", late.body);
-    assert_eq!(ledger.payments().await, 1, "{framework:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn request_paused_beyond_its_lease_is_completed_by_its_retry() {
-    tokio::join!(
-        check_pause_during_request(Framework::Axum),
-        check_pause_during_request(Framework::Actix)
-    );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn crash_amid_duplicates_gives_one_outcome() {
+async fn request_cut_off_by_a_crash_is_completed_by_its_rerun() {
     for framework in FRAMEWORKS {
         let server = start_server();
-        let ledger = Ledger::connect(&server).await;
-        ledger.create_stock(10).await;
-        let mut shops =
-            [framework.start_shop(Some(&server), 300), framework.start_shop(Some(&server), 300)];
-        let (crashing, other) = (shops[0].addr, shops[1].addr);
-        let mut cut = JoinSet::new();
-        for _ in 0..50 {
-            cut.spawn(
-                async move { try_post(crashing, &checkout_path(7), &HEADERS, ONE_MUG).await },
-            );
+        let [mut crashing, other] =
+            [(); 2].map(|()| Instance::start(framework, &server, &[("RERUN", "1")]));
+        let cut = crashing.begin(Connection::open(crashing.addr).await);
+        crashing.program.kill();
+        assert!(with_timeout(cut).await.expect("no panic").is_err(), "the connection breaks");
+        for _ in 0..2 {
+            let response = other.retry().await;
+            assert_eq!((response.status, response.body.as_str()), RECEIPT, "{framework:?}");
         }
-        let duplicates = tokio::spawn(send_a_thousand([other, other]));
-        ledger.wait_until_reserved("7").await;
-        shops[0].process.kill();
-        let mut outcomes: BTreeSet<_> = with_timeout(duplicates)
-            .await
-            .expect("no panic")
-            .into_iter()
-            .map(|response| (response.status, response.body))
-            .collect();
-        // A response that the crashing shop still sent is the same outcome.
-        let sent = with_timeout(cut.join_all()).await.into_iter().flatten();
-        let sent = sent.filter(|response| !response.body.contains("#in-flight"));
-        outcomes.extend(sent.map(|response| (response.status, response.body)));
-        assert_eq!(outcomes.len(), 1, "{framework:?}: {outcomes:?}");
-        let (status, body) = outcomes.first().expect("one outcome");
-        let payments = ledger.payments().await;
-        match status {
-            201 => assert_eq!(payments, 1, "{framework:?}"),
-            409 => assert!(body == PAID_ALREADY.1 && payments <= 1, "{framework:?}: {body}"),
-            _ => panic!("{framework:?}: {status} {body}"),
-        }
+        assert_eq!((crashing.charges(), other.charges()), (0, 1), "{framework:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn request_paused_beyond_its_lease_is_overtaken_by_its_rerun() {
+    for framework in FRAMEWORKS {
+        let server = start_server();
+        let [paused, other] =
+            [(); 2].map(|()| Instance::start(framework, &server, &[("RERUN", "1")]));
+        let late = paused.begin(Connection::open(paused.addr).await);
+        paused.program.pause();
+        assert_eq!(other.retry().await.status, 201, "{framework:?}");
+        // After the pause, it finds the record of the rerun in place of its own.
+        paused.go_on();
+        paused.program.resume();
+        let late = with_timeout(late).await.expect("no panic").expect("a response");
+        assert_eq!((late.status, late.kind_or_body()), (503, "overtaken"), "{framework:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shutdown_completes_the_request_of_a_client_that_has_hung_up() {
+    for framework in FRAMEWORKS {
+        let server = start_server();
+        let [mut stopping, other] = [(); 2].map(|()| Instance::start(framework, &server, &[]));
+        let connection = Connection::open_resetting(stopping.addr).await;
+        let hang_up = connection.abort_handle();
+        let sent = stopping.begin(connection);
+        hang_up.abort();
+        assert!(sent.await.expect("no panic").is_err(), "the connection breaks");
+        stopping.program.interrupt();
+        assert_eq!(stopping.program.line(), "stopping");
+        stopping.go_on();
+        assert_eq!(stopping.program.line(), "everything is released", "{framework:?}");
+        assert!(stopping.program.exited_successfully(), "{framework:?}");
+        let again = other.retry().await;
+        assert_eq!((again.status, again.header("idempotency-replayed")), (201, Some("true")));
+        assert_eq!((stopping.charges(), other.charges()), (1, 0), "{framework:?}");
     }
 }

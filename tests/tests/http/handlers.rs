@@ -17,9 +17,8 @@ use tokio::runtime::Handle;
 
 use crate::{
     disconnect::disconnect_during,
-    example_shops::JSON,
     fixtures::Probe,
-    http_client::{Connection, Response, get, post, request},
+    http_client::{Connection, JSON, Response, get, post, request},
     with_timeout,
 };
 

@@ -15,6 +15,8 @@ use tokio::{
     task::{AbortHandle, JoinHandle},
 };
 
+pub(crate) const JSON: (&str, &str) = ("content-type", "application/json");
+
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The outcome of a request: a response, or the error of a broken connection.

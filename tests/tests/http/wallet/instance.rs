@@ -5,10 +5,7 @@ use std::{iter, net::SocketAddr};
 use serde_json::json;
 use tairlock_tests::program::Program;
 
-use crate::{
-    example_shops::JSON,
-    http_client::{get, try_post},
-};
+use crate::http_client::{JSON, get, try_post};
 
 pub(crate) struct Instance {
     pub(super) program: Program,

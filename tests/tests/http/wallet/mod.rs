@@ -3,6 +3,8 @@
 mod customers;
 pub(crate) mod instance;
 mod maintenance;
+mod metrics;
+mod restarts;
 mod site;
 mod slow;
 
@@ -17,8 +19,7 @@ use self::{
     site::Site,
 };
 use crate::{
-    example_shops::JSON,
-    http_client::{get, post},
+    http_client::{JSON, get, post},
     start_server,
 };
 

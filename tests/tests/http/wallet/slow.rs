@@ -1,7 +1,7 @@
 //! The sweep finishes interrupted payments. Each test waits for a timeout or a TTL of the wallet.
 
-use redis::cmd;
-use tairlock_tests::Server;
+use redis::{Commands as _, cmd};
+use tairlock_tests::{Server, real_time::wait_until};
 
 use super::{instance::top_up, site::Site};
 use crate::with_timeout;
@@ -50,4 +50,19 @@ async fn full_server_makes_no_payment_overdue() {
 
     instance.stop_without_alert();
     site.assert_sweep_credits().await;
+}
+
+/// A TTL that the wallet stated would not grow, and a pause would end its locks.
+#[tokio::test(flavor = "multi_thread")]
+async fn lock_of_a_slow_payment_grows_to_outlast_a_pause() {
+    let site = Site::start(Server::redis7);
+    let instance = site.instance();
+    site.begin_slow_payment(&instance).await;
+    // Each attempt gives up on the provider soon after its first renewal, so the customer retries.
+    let addr = instance.addr;
+    tokio::spawn(async move { while top_up(addr, 1).await.is_some() {} });
+    wait_until("the payment's lock has grown", || {
+        let left = site.primary().cli().pttl::<_, i64>("topup:ada:1").expect("PTTL");
+        (60_000..=130_000).contains(&left)
+    });
 }

@@ -199,5 +199,5 @@ fn pages_and_examples_log_in_the_background() {
             assert!(logger[2].contains("Flush(Some(guard))"), "{}", file.path);
         }
     }
-    assert!(count >= 5, "{count}");
+    assert!(count >= 4, "{count}");
 }
