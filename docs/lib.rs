@@ -54,16 +54,8 @@ mod design_expansions {}
 mod further_expansions {}
 
 #[cfg(doctest)]
-#[doc = include_str!("guide/databases.md")]
-mod guide_databases {}
-
-#[cfg(doctest)]
-#[doc = include_str!("guide/deployments.md")]
-mod guide_deployments {}
-
-#[cfg(doctest)]
-#[doc = include_str!("guide/elections.md")]
-mod guide_elections {}
+#[doc = include_str!("guide/failovers.md")]
+mod guide_failovers {}
 
 #[cfg(doctest)]
 #[doc = include_str!("guide/fences.md")]
@@ -104,10 +96,6 @@ mod guide_semaphores {}
 #[cfg(doctest)]
 #[doc = include_str!("guide/setup.md")]
 mod guide_setup {}
-
-#[cfg(doctest)]
-#[doc = include_str!("guide/tair.md")]
-mod guide_tair {}
 
 #[cfg(doctest)]
 #[doc = include_str!("guide/testing.md")]

@@ -1,4 +1,4 @@
-//! The sections on updates and services of the page on Tair, on a stand-in and on the test kit.
+//! The updates of the page on Tair, on a stand-in and on the test kit.
 
 use std::time::Duration;
 
@@ -68,7 +68,7 @@ async fn credit_blindly(
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Form {
     WithoutRemedy,
-    AsOnThePage,
+    WithRemedy,
     BlindNotExecuted,
     BlindRerun,
 }
@@ -76,7 +76,7 @@ enum Form {
 /// The statuses of a bonus whose reply is lost and of its retry, and how often it is booked.
 const OUTCOMES: [(Form, [u16; 2], u32); 4] = [
     (Form::WithoutRemedy, [503, 409], 1),
-    (Form::AsOnThePage, [503, 200], 1),
+    (Form::WithRemedy, [503, 200], 1),
     (Form::BlindNotExecuted, [503, 200], 2),
     (Form::BlindRerun, [503, 200], 2),
 ];
@@ -84,7 +84,7 @@ const OUTCOMES: [(Form, [u16; 2], u32); 4] = [
 fn service(client: &Client, form: Form) -> Router {
     let mut idempotency = Idempotency::new(client.clone()).wait(HANG_TIMEOUT);
     let handler = match form {
-        Form::AsOnThePage => return routes(client.clone()),
+        Form::WithRemedy => return routes(client.clone()),
         Form::WithoutRemedy => {
             post(async |Path((user, id))| credit(user, id, 500).await.map_err(LockRejection::from))
         }

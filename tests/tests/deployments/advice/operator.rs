@@ -166,7 +166,7 @@ pub(super) fn announce_addresses(site: &mut Site, remedy: &str) {
 
 /// Follows the section of the manual that the remedy names.
 pub(super) fn align_addresses(site: &mut Site, remedy: &str) {
-    let page = tairlock_tidy::files::root().join("docs/guide/deployments.md");
+    let page = tairlock_tidy::files::root().join("docs/guide/failovers.md");
     let page = fs::read_to_string(page).expect("the guide");
     let heading = remedy.split('"').nth(1).expect("a heading");
     let section = page.split("\n## ").find(|it| it.starts_with(heading)).expect(heading);

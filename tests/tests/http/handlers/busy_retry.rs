@@ -1,4 +1,5 @@
-//! The two actix handlers of `docs/guide/handlers.md`, under the idempotency middleware.
+//! The actix handlers of `docs/guide/handlers.md` and of the crate's documentation, under the
+//! idempotency middleware.
 //!
 //! With an inner function that took extractors, the retry after a busy lock got 409 if the handler
 //! had read something first, and sent a second mail if it had queued one.

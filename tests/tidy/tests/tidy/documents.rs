@@ -148,21 +148,22 @@ fn number_after(text: &str, words: &str) -> u32 {
 
 /// With 10 s for every deployment, calls failed, and the probe took all instances offline.
 #[test]
-fn checklist_outlasts_the_pause_of_each_deployment() {
+fn advised_waits_outlast_the_pause_of_each_deployment() {
     let page = |name| std::fs::read_to_string(root().join("docs").join(name)).expect(name);
     let checklist = page("guide/checklist.md");
-    let deployments = page("guide/deployments.md");
+    let failovers = page("guide/failovers.md");
     let production = page("tutorial/production.md");
     let tair = page("guide/tair.md");
     let split_vote = number_after(&production, "the failover then takes about ");
     let silent_replica = number_after(&production, "\nrepl-timeout ");
-    let node_timeouts = number_after(&deployments, "twice `cluster-node-timeout`: ");
-    let grace = number_after(&deployments, "The grace period of ");
+    let node_timeouts = number_after(&failovers, "twice `cluster-node-timeout`: ");
+    let grace = number_after(&failovers, "The grace period of ");
     let switchover = number_after(&tair, "up to 30 s, and ");
     // A call is promised to outlast a missing replica only for this share of its time.
     let percent = number_after(&page("reference/reliability.md"), "It may be away for ");
     let period = number_after(&checklist, "periodSeconds: ");
-    let rows = rows(&checklist);
+    let (_, advice) = failovers.split_once("\n| Deployment |").expect("a table");
+    let rows = rows(advice);
     for (deployment, failover, lost_replica) in [
         ("sentinels", split_vote, silent_replica),
         ("cluster", node_timeouts, node_timeouts),
@@ -199,5 +200,5 @@ fn pages_and_examples_log_in_the_background() {
             assert!(logger[2].contains("Flush(Some(guard))"), "{}", file.path);
         }
     }
-    assert!(count >= 4, "{count}");
+    assert!(count >= 3, "{count}");
 }

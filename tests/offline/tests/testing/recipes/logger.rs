@@ -1,4 +1,4 @@
-//! The logger of `docs/tutorial/running.md`.
+//! The logger of `docs/tutorial/service.md`.
 //!
 //! `fmt::init()` hid every warning if `RUST_LOG` named only the service. With the feature
 //! `env-filter`, which any dependency can enable, it also did so without that variable.
@@ -12,7 +12,7 @@ use tracing_appender::non_blocking::WorkerGuard;
 
 use crate::secs;
 
-const PAGE: &str = include_str!("../../../../../docs/tutorial/running.md");
+const PAGE: &str = include_str!("../../../../../docs/tutorial/service.md");
 const IS_SERVICE: &str = "LOGGER_IS_SERVICE";
 
 fn main() -> anyhow::Result<()> {

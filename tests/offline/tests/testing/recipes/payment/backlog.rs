@@ -6,7 +6,13 @@ use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::{
-    ALERT_AGE, PERIOD, Trouble, USER, Wallets, World, outside, pass, secs, take_alerts, terms,
+    provider::Trouble,
+    wallets::{ALERT_AGE, Wallets},
+    world::{PERIOD, USER, World, terms},
+};
+use crate::{
+    recipes::{log::take_alerts, ordinary::outside, pass},
+    secs,
 };
 
 /// Leaves a pending payment of one cent for each id.

@@ -2,7 +2,10 @@
 
 use anyhow::Result;
 
-use super::{Provider, requests::{Outcome, Request}};
+use super::{
+    provider::Provider,
+    requests::{Outcome, Request},
+};
 use crate::recipes::ordinary::outside;
 
 #[derive(Clone)]

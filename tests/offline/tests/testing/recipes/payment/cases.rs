@@ -1,17 +1,27 @@
-// The cases that each recipe must pass.
+//! The wallet against each fault of its provider, its instances and its server.
 
-use tairlock::KeyBuilder;
+use tairlock::{KeyBuilder, testing::Fault};
 
-/// Returns the terms of a top-up of the user's own wallet.
-fn terms(user: &str, id: &str, cents: u64, card: &str) -> Terms {
-    let [user, id, wallet, card] = [user, id, user, card].map(String::from);
-    Terms { user, id, wallet, cents, card }
-}
+use super::{
+    provider::{HOP, KEY_LIFE, Trouble},
+    requests::{Invalid, Outcome, RequestChanged, Terms},
+    wallets::{ALERT_AGE, MAX_AGE},
+    world::{CHARGED, ID, KEEP, PERIOD, USER, World, pay_all, terms},
+};
+use crate::{
+    recipes::{
+        log::{take_alerts, take_errors},
+        ordinary::meet_events,
+        pass,
+    },
+    secs,
+};
 
 #[tokio::test(start_paused = true)]
 async fn concurrent_retries_pay_once_and_stay_quiet() {
     let world = World::new(&[]);
-    let (one, other) = tokio::join!(world.top_up(), world.victim.top_up(terms(USER, ID, 500, "visa")));
+    let (one, other) =
+        tokio::join!(world.top_up(), world.victim.top_up(terms(USER, ID, 500, "visa")));
     assert_eq!((one, other.unwrap()), (Some(CHARGED), CHARGED));
     world.sweep_after(MAX_AGE).await;
     world.assert_paid_once().await;
@@ -30,13 +40,13 @@ async fn late_booking_is_credited_once() {
     }
 }
 
-/// This is the control: without its condition, the first recipe charges twice.
+/// This is the control: without its condition, the recipe charges twice.
 #[tokio::test(start_paused = true)]
-async fn bank_that_ignores_keys_needs_the_second_recipe() {
+async fn bank_that_ignores_keys_charges_twice() {
     let world = World::new(&[Trouble::LostReply]);
-    world.books().honours_keys = false;
+    world.books().ignores_keys = true;
     assert_eq!((world.top_up().await, world.top_up().await), (None, Some(CHARGED)));
-    assert_eq!(world.books().amounts().len(), if HAS_KEYS { 2 } else { 1 });
+    assert_eq!(world.books().amounts().len(), 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -51,22 +61,19 @@ async fn decline_is_final_and_a_new_id_pays() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lost_decline_is_replayed_or_needs_a_person() {
+async fn lost_decline_is_replayed() {
     let world = World::new(&[Trouble::LostReply]);
     world.books().declines = true;
     assert_eq!(world.top_up().await, None);
     world.books().declines = false;
-    assert_eq!(world.top_up().await, HAS_KEYS.then_some(Outcome::Declined));
-    if !HAS_KEYS {
-        world.assert_needs_a_person().await;
-    }
+    assert_eq!(world.top_up().await, Some(Outcome::Declined));
 }
 
 #[tokio::test(start_paused = true)]
 async fn rate_limit_is_no_decline() {
     let world = World::new(&[Trouble::TooManyRequests]);
     assert_eq!(world.top_up().await, None);
-    assert_eq!(world.assert_recovers().await, !HAS_KEYS);
+    world.assert_recovers().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -109,7 +116,11 @@ async fn charge_that_no_search_finds_is_credited_by_a_person() {
     assert_eq!(world.top_up().await, None);
     world.sweep_after(KEY_LIFE).await;
     assert_eq!(take_alerts(), 1);
-    world.survivor.close_manually(USER, ID, Outcome::Declined).await.expect_err("a decline needs the search");
+    world
+        .survivor
+        .close_manually(USER, ID, Outcome::Declined)
+        .await
+        .expect_err("a decline needs the search");
     world.survivor.close_manually(USER, ID, CHARGED).await.unwrap();
     world.assert_paid_once().await;
 }
@@ -122,7 +133,8 @@ async fn person_credits_a_partial_charge_and_never_more_than_was_asked() {
     assert_eq!(world.top_up().await, None);
     pass(KEY_LIFE).await;
     for cents in [0, 501] {
-        let error = world.survivor.close_manually(USER, ID, Outcome::Charged { cents }).await.unwrap_err();
+        let error =
+            world.survivor.close_manually(USER, ID, Outcome::Charged { cents }).await.unwrap_err();
         assert_eq!(error.to_string(), "the request was for 500 cents");
     }
     let partial = Outcome::Charged { cents: 300 };
@@ -190,7 +202,7 @@ async fn changed_retry_is_refused() {
         let error = world.victim.top_up(terms(USER, ID, cents, card)).await.unwrap_err();
         assert!(error.is::<RequestChanged>(), "{error}");
     }
-    assert!(!world.assert_recovers().await);
+    world.assert_recovers().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -272,15 +284,15 @@ async fn one_instance_sweeps_in_each_period() {
 #[cfg(feature = "large")]
 #[tokio::test(start_paused = true)]
 async fn kill_at_any_moment_is_made_good() {
-    let (mut has_hit_the_gap, mut has_needed_a_person) = (false, false);
+    let mut has_hit_the_gap = false;
     for hops in 0.. {
         let world = World::new(&[]);
         let Some(call) = world.begin(hops).await else { break };
         world.kill(call).await;
         has_hit_the_gap |= world.accounts().await == (vec![500], 0);
-        has_needed_a_person |= world.assert_recovers().await;
+        world.assert_recovers().await;
     }
-    assert_eq!((has_hit_the_gap, has_needed_a_person), (true, !HAS_KEYS));
+    assert!(has_hit_the_gap);
 }
 
 #[cfg(feature = "large")]
@@ -299,10 +311,8 @@ async fn pause_at_any_moment_is_made_good() {
             charges_at_the_pause.push(charges);
             world.sweep_after(MAX_AGE).await;
             assert_ne!(call.await.ok(), Some(Outcome::Declined));
-            assert!(!world.assert_recovers().await);
-        } else {
-            world.assert_recovers().await;
         }
+        world.assert_recovers().await;
     }
     charges_at_the_pause.dedup();
     assert_eq!(charges_at_the_pause, [0, 1], "it was paused before and after its charge");
@@ -317,7 +327,7 @@ async fn hang_up_at_any_moment_needs_no_person() {
             break;
         };
         drop(call);
-        assert!(!world.assert_recovers().await, "{hops}");
+        world.assert_recovers().await;
     }
 }
 
@@ -397,7 +407,10 @@ async fn webhook_or_close_replaces_a_decline_with_a_charge() {
         let world = World::new(&[Trouble::BooksAfter(KEY_LIFE * 2)]);
         assert_eq!(world.top_up().await, None);
         pass(KEY_LIFE).await;
-        assert_eq!(world.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap(), Outcome::Declined);
+        assert_eq!(
+            world.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap(),
+            Outcome::Declined
+        );
         pass(KEY_LIFE).await;
         let (user, id) = world.books().metadata.clone();
         for _ in 0..2 {
@@ -423,9 +436,15 @@ async fn charge_of_an_instance_that_wakes_after_a_decline_is_credited() {
         world.store.heal();
         let Some(call) = at_the_bank else { continue };
         super::clock::SystemTime::skip(MAX_AGE * 2);
-        assert_eq!(world.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap(), Outcome::Declined);
+        assert_eq!(
+            world.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap(),
+            Outcome::Declined
+        );
         assert_ne!(call.await.ok(), Some(Outcome::Declined));
-        assert_eq!(world.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap(), CHARGED);
+        assert_eq!(
+            world.survivor.close_manually(USER, ID, Outcome::Declined).await.unwrap(),
+            CHARGED
+        );
         world.assert_paid_once().await;
         break;
     }
@@ -454,7 +473,7 @@ async fn alert_has_the_reference_and_the_call_that_has_failed() {
     let alert = take_errors();
     assert!(alert.contains(&reference), "{alert}");
     assert!(alert.contains("cannot search for the charge: the call has not ended"), "{alert}");
-    assert_eq!(alert.contains("cannot charge the card: 409"), HAS_KEYS, "{alert}");
+    assert!(alert.contains("cannot charge the card: 409"), "{alert}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -481,7 +500,7 @@ async fn counter_of_the_alert_rules_is_zero_until_a_payment_is_overdue() {
 
 #[cfg_attr(feature = "large", test)]
 fn payment_meets_the_ordinary_events() {
-    meet_events(LIMITS, async |fleet| {
+    meet_events(&[], async |fleet| {
         let charges = pay_all(fleet).await;
         let wallet = fleet.store.client().versioned::<u64>("{ada}:wallet");
         assert_eq!(wallet.read().await.unwrap().unwrap().value, charges);

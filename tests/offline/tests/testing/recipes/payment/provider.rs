@@ -44,7 +44,7 @@ struct Entry {
 
 #[derive(Default)]
 pub(super) struct Books {
-    pub(super) honours_keys: bool,
+    pub(super) ignores_keys: bool,
     pub(super) troubles: VecDeque<Trouble>,
     pub(super) declines: bool,
     /// The cents by which each charge stays below its request.
@@ -77,7 +77,7 @@ impl Books {
     /// Returns `None` if no reply reaches the caller.
     fn receive(&mut self, reference: &str, cents: u64) -> Result<Option<Reply>> {
         if let Some((reply, booked)) = self.keys.get(reference)
-            && self.honours_keys
+            && !self.ignores_keys
             && booked.elapsed() < KEY_LIFE
         {
             ensure!(*booked <= Instant::now(), "409: the key is in use");
