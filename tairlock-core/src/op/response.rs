@@ -66,8 +66,14 @@ pub enum Response {
     },
     /// Acquire: another client holds the lock.
     Busy,
-    /// Acquire on a quorum: some members have granted, and were rolled back. These have not.
-    Split(MemberSet),
+    /// Acquire on a quorum: some members have granted, and were rolled back. No token has a quorum
+    /// of the others.
+    Split {
+        /// The token of each member that has refused, if it still had one when it was asked.
+        tokens: Box<[Token]>,
+        /// The number of members that have answered, beyond those that a quorum needs.
+        spare: usize,
+    },
     /// [`Op::Enter`](super::Op::Enter): the token waits in the server's queue.
     Queued {
         /// The number of waiters ahead.

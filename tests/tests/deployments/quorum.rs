@@ -9,7 +9,7 @@ use redis::Commands;
 use tairlock::{BackendErrorKind, ConfigError, Error, LeaseState, LossReason, ReleaseOutcome};
 use tairlock_tests::{
     Proxy, Server, deployment,
-    driver::{Config, Driver, LockOptions, TestClient, ValueOptions},
+    driver::{Config, Driver, LockOptions, TestClient, TestGuard, ValueOptions},
     for_each_driver,
     real_time::wait_until,
     test_server::Endpoint,
@@ -26,6 +26,7 @@ for_each_driver!(
     many_leases_rejoin_a_server_that_restarted_empty,
     racing_clients_never_hold_together,
     one_of_the_callers_that_split_the_votes_gets_the_lock,
+    one_of_the_callers_that_are_next_to_different_members_gets_the_lock,
     acquire_without_a_majority_leaves_nothing,
     lost_majority_loses_the_lease,
     duplicate_server_is_refused,
@@ -335,18 +336,37 @@ fn one_of_the_callers_that_split_the_votes_gets_the_lock(driver: &dyn Driver) {
     let connect =
         || crate::patient(driver, Endpoint::Quorum(servers.iter().map(Server::url).collect()));
     let clients = [connect(), connect(), connect()];
-    let start = std::sync::Barrier::new(clients.len());
     for job in 0..100 {
         let options = LockOptions::new(format!("job:{job}")).ttl(300_000).wait(0);
-        let results = thread::scope(|scope| {
-            let calls = clients.each_ref().map(|client| {
-                scope.spawn(|| {
-                    start.wait();
-                    client.acquire(&options)
-                })
-            });
-            calls.map(|call| call.join().expect("no panic"))
-        });
-        assert_eq!(results.iter().flatten().count(), 1, "job {job}");
+        assert_eq!(acquire_together(&clients, &options).iter().flatten().count(), 1, "job {job}");
     }
+}
+
+fn one_of_the_callers_that_are_next_to_different_members_gets_the_lock(driver: &dyn Driver) {
+    let servers = [(); 4].map(|()| Server::redis7().start().expect("a server"));
+    let distant = servers.each_ref().map(|server| Proxy::start(server.addr()).expect("a proxy"));
+    let clients = [0, 1].map(|site| {
+        let url = |at: usize| if at / 2 == site { servers[at].url() } else { distant[at].url() };
+        crate::patient(driver, Endpoint::Quorum((0..4).map(url).collect()))
+    });
+    distant.iter().for_each(|proxy| proxy.delay(Duration::from_millis(30)));
+    for (job, wait) in [0, 100].repeat(3).into_iter().enumerate() {
+        let options = LockOptions::new(format!("job:{job}")).ttl(300_000).wait(wait);
+        assert_eq!(acquire_together(&clients, &options).iter().flatten().count(), 1, "job {job}");
+    }
+}
+
+fn acquire_together(
+    clients: &[Box<dyn TestClient>],
+    options: &LockOptions,
+) -> Vec<Result<Box<dyn TestGuard>, Error>> {
+    let start = std::sync::Barrier::new(clients.len());
+    let acquire = |client: &dyn TestClient| {
+        start.wait();
+        client.acquire(options)
+    };
+    thread::scope(|scope| {
+        let calls: Vec<_> = clients.iter().map(|it| scope.spawn(move || acquire(&**it))).collect();
+        calls.into_iter().map(|call| call.join().expect("no panic")).collect()
+    })
 }

@@ -1,62 +1,46 @@
-//! [`Splits`]: the lost votes of a caller without a wait, in which some members of a quorum have
-//! granted.
+//! [`Splits`]: the lost votes of a caller, in which some members of a quorum have granted and no
+//! token has had a quorum.
 //!
 //! Such a vote does not show that anybody holds the lock. Three callers get a part of the votes
-//! each, all roll back and report "busy", and nobody runs the job. Their votes last for a moment,
-//! while a holder keeps its members. So the caller asks again after random pauses.
+//! each, all roll back and report "busy", and nobody runs the job. But each of their votes has a
+//! new token, while a holder keeps its own. So the caller asks again, and compares the tokens.
 
 use std::time::Duration;
 
-use crate::op::MemberSet;
-
-/// The number of votes in a row in which the same members must refuse for the lock to be busy.
-const SAME_VOTES: u32 = 3;
+use crate::Token;
 
 /// The least mean of a pause, which a timer can still vary.
 const MIN_PAUSE: Duration = Duration::from_millis(4);
 
-/// What follows a split vote.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum AfterSplit {
-    Busy,
-    /// Another vote, after a random pause with this mean.
-    Retry(Duration),
-    /// There is no time for another vote, and nothing shows a holder.
-    Undecided,
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Splits {
-    refusing: MemberSet,
-    same_votes: u32,
+    /// The tokens that the members had in the last split vote.
+    tokens: Box<[Token]>,
+    is_retried: bool,
 }
 
 impl Splits {
-    /// Returns whether the caller has gone on after a split vote.
+    /// Returns whether the caller has gone on beyond its deadline.
     pub(super) const fn is_retried(&self) -> bool {
-        self.same_votes > 0
+        self.is_retried
     }
 
-    /// Takes a vote that the members `refusing` have not granted. It `took` that long, and the
-    /// caller has the time `left`.
-    pub(super) fn on_vote(
-        &mut self,
-        refusing: MemberSet,
-        took: Duration,
-        left: Duration,
-    ) -> AfterSplit {
-        self.same_votes = if refusing == self.refusing { self.same_votes + 1 } else { 1 };
-        self.refusing = refusing;
+    /// Takes a [split vote](crate::op::Response::Split). Returns whether the lock is busy, because
+    /// the tokens that have stayed since the last one leave no quorum.
+    pub(super) fn shows_holder(&mut self, tokens: Box<[Token]>, spare: usize) -> bool {
+        let lasting = tokens.iter().filter(|token| self.tokens.contains(token)).count();
+        self.tokens = tokens;
+        lasting > spare
+    }
+
+    /// Returns the mean of the random pause before another vote; `None` if there is no time for
+    /// one. The last vote `took` that long, and the caller has the time `left`.
+    pub(super) fn retry(&mut self, took: Duration, left: Duration) -> Option<Duration> {
         // A member gets a third of the time that is left, and a vote with its rollback takes two
         // round trips.
         let spare = left.saturating_sub(took.saturating_mul(3) / 2);
         let pause = took.saturating_mul(3).min(spare / 4).max(MIN_PAUSE);
-        if self.same_votes >= SAME_VOTES {
-            AfterSplit::Busy
-        } else if pause * 2 <= spare {
-            AfterSplit::Retry(pause)
-        } else {
-            AfterSplit::Undecided
-        }
+        self.is_retried = true;
+        (pause * 2 <= spare).then_some(pause)
     }
 }

@@ -44,7 +44,7 @@ fn k2_empty_restart_votes_twice_in_bare_majority() {
     servers.links[4] = Link::Up;
     servers.stores[2] = Store::new();
     servers.unacked = UnackedReleases::none(servers.quorum);
-    assert_eq!(servers.request(&acquire("b")).unwrap(), Response::Split(MemberSet::of([0, 1, 3])));
+    assert_eq!(servers.request(&acquire("b")).unwrap(), split(&["a"; 3], 1));
     assert_eq!((servers.holders("a"), servers.holders("b")), (3, 0));
 }
 

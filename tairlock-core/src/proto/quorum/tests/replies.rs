@@ -125,15 +125,14 @@ fn grant_beside_a_lost_reply_is_partial() {
 }
 
 #[test]
-fn rollback_waits_only_for_members_that_granted() {
+fn rollback_waits_only_for_members_that_voted() {
     let mut round = Round::new(&acquire("a"));
     round.now = at(100);
     round.replies([Ok(Response::Granted), Ok(Response::Busy), silence()]);
     let timeouts: Vec<_> = round.open.iter().map(|open| open.3).collect();
-    assert_eq!(timeouts, [TIMEOUT / 3; 2]);
-    round.reply(0, Ok(Response::Released));
-    let split = Response::Split(MemberSet::of([1, 2]));
-    assert_eq!(round.output, Some(Ok(split.except_on(MemberSet::of([2])))));
+    assert_eq!(timeouts, [TIMEOUT / 3; 3]);
+    round.replies([Ok(Response::Released), inspected("b")]);
+    assert_eq!(round.output, Some(Ok(split(&["b"], 0).except_on(MemberSet::of([2])))));
 }
 
 #[test]
@@ -397,8 +396,8 @@ fn withdrawn_acquire_is_not_sent_during_the_rollback() {
     let id = round.request.on_connecting();
     round.replies([Ok(Response::Granted), Ok(Response::Busy)]);
     assert!(!round.request.on_connected(id));
-    round.reply(0, Ok(Response::Released));
-    assert_eq!(round.output, Some(Ok(Response::Split(MemberSet::of([1, 2])))));
+    round.replies([Ok(Response::Released), inspected("b")]);
+    assert_eq!(round.output, Some(Ok(split(&["b"], 0))));
 }
 
 #[test]
