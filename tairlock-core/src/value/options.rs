@@ -200,8 +200,9 @@ macro_rules! __versioned_options {
         ///
         /// Inside a run of `once` or an idempotent request of the same client, it defaults to the
         /// confirmation of that run. A task or thread that the body spawns is not inside. Elsewhere
-        /// it defaults to none, or with [`confirm_writes`](crate::ClientBuilder::confirm_writes) to
-        /// that of the client. [`Confirm::none`](crate::Confirm::none) opts out of both.
+        /// it defaults to that of the client, unless you have turned
+        /// [`confirm_writes`](crate::ClientBuilder::confirm_writes) off.
+        /// [`Confirm::none`](crate::Confirm::none) opts out of both.
         ///
         /// The replicas have three quarters of the update's [`timeout`](Self::timeout) and at least
         /// 1 s, unless [`Confirm::timeout`](crate::Confirm::timeout) says otherwise. That second, or

@@ -25,9 +25,9 @@ fn assert_listed(name: &str, needed: impl IntoIterator<Item = String>) {
     assert!(missing.is_empty(), "no table of docs/reference/{name} has a row for {missing:?}");
 }
 
-/// The names of the attributes' options: the first text of each row of their tables.
-fn attribute_options() -> Vec<String> {
-    let tables = files("tairlock-macros/src", "options.rs").into_iter();
+/// The names of the options of the attributes in `folder`: the first text of each row of their tables.
+fn attribute_options(folder: &str) -> Vec<String> {
+    let tables = files(folder, "options.rs").into_iter();
     let rows = tables.flat_map(|file| {
         let lines = file.text.lines().filter_map(|line| line.strip_prefix("    \""));
         let named = lines.filter_map(|line| line.split_once("\" ").filter(|it| it.1.contains('[')));
@@ -46,7 +46,7 @@ fn methods(text: &str, start: &str) -> Vec<String> {
 
 #[test]
 fn every_option_has_a_row() {
-    let of_attributes = attribute_options();
+    let of_attributes = attribute_options("tairlock-macros/src");
     assert!(of_attributes.len() > 25, "{of_attributes:?}");
     let mut all = of_attributes;
     // A deprecated option needs no row: its warning names the successor.
@@ -72,26 +72,30 @@ fn without_links(page: &str) -> String {
     page
 }
 
+/// In rustdoc, an option that is also a method is described at that method, and any other on its attribute's page.
 #[test]
 fn attributes_describe_their_options_as_the_book_does() {
     let book = without_links(&page("options.md"));
     let in_book = rows(&book);
-    let mut count = 0;
-    for file in files("tairlock-macros/src/docs", ".md") {
+    for (attribute, handle) in
+        [("distributed_lock", "Lock"), ("optimistic_retry", "Versioned"), ("run_once", "Once")]
+    {
+        let path = format!("tairlock-macros/src/docs/{attribute}.md");
+        let page = std::fs::read_to_string(root().join(&path)).expect(attribute);
+        let section = page.split("\n# ").find(|it| it.starts_with("Options\n")).expect("a section");
         // The attributes' pages link to types, as in [`Lease`].
-        let page = file.text.replace("[`", "`").replace("`]", "`");
-        let options = page.split("\n# ").filter(|section| section.starts_with("Options\n"));
-        for row in options.flat_map(rows) {
-            count += 1;
-            assert!(in_book.contains(&row), "{}: options.md has no row {row:?}", file.path);
+        let table = section.replace("[`", "`").replace("`]", "`");
+        for row in rows(&table) {
+            assert!(in_book.contains(&row), "{path}: options.md has no row {row:?}");
         }
+        let link = format!("](struct.{handle}.html#method.");
+        let linked = section.split(&link).skip(1).filter_map(|rest| rest.split(')').next());
+        let mut described: Vec<_> = linked.map(str::to_owned).chain(listed(&table)).collect();
+        described.sort();
+        let options = attribute_options(&format!("tairlock-macros/src/{attribute}"));
+        let options = Vec::from_iter(BTreeSet::from_iter(options));
+        assert_eq!(described, options, "{path}: each option needs either a row or a link");
     }
-    // The three options of `#[value]` are described in the row `keys`.
-    assert_eq!(
-        count + 3,
-        attribute_options().len(),
-        "each option needs a row on its attribute's page"
-    );
 }
 
 /// The variants of `ConfigError` are left to rustdoc.
