@@ -145,7 +145,6 @@ fn invalid_options_are_refused_before_sending() {
 
 #[test]
 #[cfg(feature = "cluster")]
-#[expect(deprecated, reason = "`quorum_stores` refuses a pool too")]
 fn pool_that_does_not_fit_the_target_is_refused() {
     let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = &format!("redis://{}", server.local_addr().unwrap());
@@ -154,7 +153,6 @@ fn pool_that_does_not_fit_the_target_is_refused() {
     let pooled = || Client::builder().pool(pool.clone());
     for (built, expected) in [
         (pooled().in_memory().build(), "a client in memory has no pool"),
-        (pooled().quorum_stores([Arc::default()]).build(), "a client in memory has no pool"),
         (pooled().cluster([url]).build(), "a cluster has pools of its own"),
         (pooled().quorum([url]).build(), "a quorum has a pool of its own for each server"),
         (pooled().url(url).build_lazy(), "pass one of them, or call `build`"),

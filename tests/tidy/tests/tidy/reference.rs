@@ -49,8 +49,7 @@ fn every_option_has_a_row() {
     let of_attributes = attribute_options("tairlock-macros/src");
     assert!(of_attributes.len() > 25, "{of_attributes:?}");
     let mut all = of_attributes;
-    // A deprecated option needs no row: its warning names the successor.
-    for file in published().iter().filter(|file| file.name() != "deprecated.rs") {
+    for file in published() {
         for start in ["macro_rules! __", "impl ClientBuilder {"] {
             all.extend(methods(&file.text, start));
         }
