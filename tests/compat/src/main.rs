@@ -58,7 +58,6 @@ async fn main() -> Result<()> {
     process::exit(0)
 }
 
-#[allow(deprecated, reason = "the last release may not have deprecated the same methods")]
 async fn run(client: &Client, verb: &str, key: &str, rest: &[&str]) -> Result<String> {
     let map = client.versioned::<BTreeMap<String, String>>(key).timeout(LONG);
     let job = client.once::<String>(key).ttl(LONG);
@@ -128,8 +127,10 @@ async fn run(client: &Client, verb: &str, key: &str, rest: &[&str]) -> Result<St
             once(job.name("shop::charge é").fingerprint(amount), result).await?
         }
         ("status", []) => status(&job).await?,
-        ("resolve", [_label, result]) => job.resolve(&(*result).to_owned()).await?.to_string(),
-        ("forget-unknown", []) => job.forget_unknown().await?.to_string(),
+        ("resolve", [_label, result]) => {
+            job.resolve_run(&last_run(&job).await?, &(*result).to_owned()).await?.to_string()
+        }
+        ("forget-unknown", []) => job.forget_run(&last_run(&job).await?).await?.to_string(),
         ("forget", []) => job.forget().await?.to_string(),
         ("force", []) => client.force_release(key).await?.is_some().to_string(),
         _ => bail!("unknown verb, or wrong arguments"),
@@ -179,6 +180,13 @@ async fn once(once: Once<String>, result: &str) -> Result<String> {
 }
 
 /// Returns the state of a record, and what it says about its run.
+async fn last_run(once: &Once<String>) -> Result<tairlock::OnceRun> {
+    match once.status().await? {
+        OnceStatus::Unknown { run, .. } | OnceStatus::Done { run, .. } => Ok(run),
+        _ => bail!("no run has ended"),
+    }
+}
+
 async fn status(once: &Once<String>) -> Result<String> {
     let (state, run) = match once.status().await? {
         OnceStatus::Running { run, .. } => ("running".to_owned(), run),

@@ -206,7 +206,6 @@ fn records_of_once() {
 }
 
 #[test]
-#[expect(deprecated, reason = "the forms that name no run keep working")]
 fn described_records_of_once() {
     const SHA256: &str = "37498d2e36653e67c935034c0ba30126377a8076601f21846701b20be7a41fbf";
     let server = redis();
@@ -227,7 +226,9 @@ fn described_records_of_once() {
         "name=pay%20%C3%A9 holder=web%200 lease=6f1c1f0e began=1790000000000 sha256={SHA256}"
     );
     store(&format!("begun 00000000000000ff {words}\n"));
-    assert!(charge("old", "30 EUR").resolve(&41).expect("a reply"));
+    let old = charge("old", "30 EUR");
+    let Ok(OnceStatus::Unknown { run, .. }) = old.status() else { panic!("not unknown") };
+    assert!(old.resolve_run(&run, &41).expect("a reply"));
     let resolved = format!("done 00000000000000ff {words} resolved=web-1\n41");
     assert_eq!(record("old:tairlock:once"), resolved);
 

@@ -3,7 +3,7 @@
 //! No signature shows them, and programs rely on them. The compiler checks these functions, so a
 //! bound that must be added to one of them is a breaking change.
 
-#![allow(dead_code, deprecated, reason = "the functions are only compiled, for old names too")]
+#![allow(dead_code, reason = "the functions are only compiled")]
 
 use tairlock::{
     Client, Election, Error, Fenced, Holder, Once, OnceAttempt, OnceRun, Term, UnknownRun,
@@ -73,12 +73,10 @@ fn update_of_several<T: Send, R: Send, E: From<Error> + Send>(
 fn records<T>(once: &Once<T>, run: &OnceRun) {
     send(once.status());
     send(once.forget());
-    send(once.forget_unknown());
     send(once.forget_run(run));
 }
 
 fn resolutions<T: Sync>(once: &Once<T>, run: &OnceRun, result: &T) {
-    send(once.resolve(result));
     send(once.resolve_run(run, result));
 }
 

@@ -5,7 +5,9 @@ use tairlock::{
     testing::{Fault, TestStore},
 };
 
-use crate::{DECLINED, Outcome, RECORD, assert_unknown, jobs::Jobs as _, ms, next_caller, secs};
+use crate::{
+    DECLINED, Outcome, RECORD, assert_unknown, jobs::Jobs as _, ms, next_caller, run_of, secs,
+};
 
 /// Runs a body that returns `result`, and whose end meets `fault`.
 async fn end_with(store: &TestStore, result: Outcome, fault: Fault) {
@@ -161,11 +163,12 @@ async fn store_large(first: Fault, copies: impl IntoIterator<Item = Fault>) -> T
 
 /// It was sent four times a second for a day, and each copy made the server refuse the writes of other clients.
 #[tokio::test]
-#[expect(deprecated, reason = "the forms that name no run keep working")]
 async fn large_result_that_a_full_server_refuses_is_given_up() {
     let full = || Fault::refused(BackendErrorKind::OutOfMemory);
     let store = store_large(full(), (0..4).map(|_| full())).await;
-    assert!(!is_done(&store).await && large(&store).resolve(&vec![1]).await.unwrap());
+    assert!(!is_done(&store).await);
+    let once = large(&store);
+    assert!(once.resolve_run(&run_of(&once).await, &vec![1]).await.unwrap());
     assert!(!store.run(store.client().shutdown(secs(1))).await);
     // A server that refuses every write uses up no copy.
     assert!(is_done(&store_large(full().times(100), []).await).await);

@@ -76,7 +76,6 @@ fn confirmed_result_is_stored_after_close_and_survives_a_failover() {
 }
 
 #[test]
-#[expect(deprecated, reason = "the forms that name no run keep working")]
 fn skipped_body_runs_later_and_its_partial_work_is_resolved() {
     #[run_once(key = "k", keep = "24h", on_error = retry, fingerprint = "{cents}", using = client)]
     #[distributed_lock(key = "account", on_busy = skip, using = client)]
@@ -91,10 +90,9 @@ fn skipped_body_runs_later_and_its_partial_work_is_resolved() {
     assert!(pay(&client, 30).unwrap_err().is_busy());
     assert_unknown(pay(&client, 30));
     let once = client.job::<u32>("k");
-    assert!(
-        matches!(once.status(), Ok(OnceStatus::Unknown { run, .. }) if run.name() == Some("pay"))
-    );
-    assert!(once.resolve(&30).unwrap());
+    let Ok(OnceStatus::Unknown { run, .. }) = once.status() else { panic!("not unknown") };
+    assert_eq!(run.name(), Some("pay"));
+    assert!(once.resolve_run(&run, &30).unwrap());
     assert_eq!(pay(&client, 30).unwrap(), Some(30));
 }
 

@@ -5,14 +5,14 @@ use tairlock::{
     testing::{Fault, TestStore},
 };
 
-use crate::{DECLINED, Log, Outcome, interrupt, jobs::Jobs as _, next_caller, secs};
+use crate::{DECLINED, Log, Outcome, interrupt, jobs::Jobs as _, next_caller, run_of, secs};
 
 /// The result of the rerun's body, and what the next caller gets.
 const ENDS: [(Outcome, u32); 2] = [(Ok(7), 7), (Err(DECLINED), 99)];
 
-#[expect(deprecated, reason = "the forms that name no run keep working")]
 async fn forget(store: &TestStore) {
-    assert!(store.machine("operator").once::<u32>("k").forget_unknown().await.unwrap());
+    let once = store.machine("operator").once::<u32>("k");
+    assert!(once.forget_run(&run_of(&once).await).await.unwrap());
 }
 
 /// The undo stored the earlier run's record again, so the next caller got `OutcomeUnknown`.

@@ -4,7 +4,7 @@ use std::time::UNIX_EPOCH;
 
 use tairlock::{Client, Codec, Error, KeyBuilder, OnceStatus, run_once, testing::TestStore};
 
-use crate::{Log, Outcome, RECORD, interrupt, jobs::Jobs as _, next_caller, run, secs};
+use crate::{Log, Outcome, RECORD, interrupt, jobs::Jobs as _, next_caller, run, run_of, secs};
 
 const DAY: u64 = 24 * 3_600;
 
@@ -167,18 +167,16 @@ async fn doubled_prefix_is_logged_once() {
 }
 
 #[tokio::test]
-#[expect(deprecated, reason = "the forms that name no run keep working")]
 async fn status_follows_a_run_and_resolve_replaces_only_an_unknown_outcome() {
     const NAME: &str = "pay 100%\né=";
     let store = TestStore::new();
     let once = store.client().job::<u32>("k").name(NAME).fingerprint("abc").keep(secs(7 * DAY));
     let operator = &store.machine("operator").once::<u32>("k").wait(secs(0));
-    assert!(!operator.resolve(&1).await.unwrap());
     assert_eq!(operator.status().await.unwrap(), OnceStatus::Missing);
     let failed = once.run(|attempt| async move {
         assert!(matches!(operator.status().await?, OnceStatus::Running { .. }));
         attempt.mark_unknown();
-        operator.resolve(&2).await.map(|_| 0)
+        operator.resolve_run(&run_of(operator).await, &2).await.map(|_| 0)
     });
     assert!(failed.await.unwrap_err().is_busy());
 
@@ -193,8 +191,8 @@ async fn status_follows_a_run_and_resolve_replaces_only_an_unknown_outcome() {
     let sha256 = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
     assert_eq!(run.fingerprint(), Some(sha256));
 
-    assert!(operator.resolve(&3).await.unwrap());
-    assert!(!operator.resolve(&4).await.unwrap());
+    assert!(operator.resolve_run(&run, &3).await.unwrap());
+    assert!(!operator.resolve_run(&run, &4).await.unwrap());
     // The operator has stated no `keep`, so that of the run applies.
     store.advance(secs(6 * DAY)).await;
     let OnceStatus::Done { run, result, .. } = operator.status().await.unwrap() else {
@@ -207,33 +205,32 @@ async fn status_follows_a_run_and_resolve_replaces_only_an_unknown_outcome() {
 }
 
 #[tokio::test]
-#[expect(deprecated, reason = "the forms that name no run keep working")]
 async fn resolve_obeys_keep_and_fingerprint() {
     let store = TestStore::new();
     let once = store.client().job("k").fingerprint("30");
     interrupt(&once).await;
-    let other = once.clone().fingerprint("31").resolve(&1).await;
+    let run = run_of(&once).await;
+    let other = once.clone().fingerprint("31").resolve_run(&run, &1).await;
     assert!(matches!(other, Err(Error::FingerprintMismatch { .. })), "{other:?}");
-    assert!(once.keep(secs(3 * DAY)).resolve(&2).await.unwrap());
+    assert!(once.keep(secs(3 * DAY)).resolve_run(&run, &2).await.unwrap());
     store.advance(secs(2 * DAY)).await;
     assert_eq!(next_caller(&store).await.unwrap(), 2);
 }
 
 #[tokio::test]
-#[expect(deprecated, reason = "the forms that name no run keep working")]
-async fn forget_unknown_removes_no_success() {
+async fn forget_run_removes_no_success() {
     let store = TestStore::new();
     let once = store.client().job("k");
-    assert!(!once.forget_unknown().await.unwrap());
     interrupt(&once).await;
+    let unknown = run_of(&once).await;
     // In a task, because the futures of reconciliation must be `Send`.
     let client = store.client();
     let reconciled = tokio::spawn(async move {
-        assert!(once.forget_unknown().await?);
+        assert!(once.forget_run(&unknown).await?);
         assert_eq!(once.status().await?, OnceStatus::Missing);
-        assert!(!once.resolve(&1).await? && !once.forget().await?);
+        assert!(!once.resolve_run(&unknown, &1).await? && !once.forget().await?);
         assert_eq!(run(client, 7).await?, 7);
-        once.forget_unknown().await
+        once.forget_run(&unknown).await
     });
     assert!(!reconciled.await.unwrap().unwrap());
     assert_eq!(next_caller(&store).await.unwrap(), 7);

@@ -33,7 +33,7 @@ use std::{
     time::Duration,
 };
 
-use tairlock::{Client, Error, testing::TestStore};
+use tairlock::{Client, Error, OnceRun, OnceStatus, testing::TestStore};
 
 use crate::jobs::Jobs as _;
 
@@ -68,6 +68,14 @@ impl Runs {
 
 async fn run(client: Client, result: u32) -> Outcome {
     client.job("k").run(|_| async move { Ok(result) }).await
+}
+
+/// Returns the run of `once` that has not recorded its end.
+async fn run_of<T>(once: &tairlock::Once<T>) -> OnceRun {
+    match once.status().await.unwrap() {
+        OnceStatus::Unknown { run, .. } | OnceStatus::Running { run, .. } => run,
+        _ => panic!("no unfinished run"),
+    }
 }
 
 /// Returns what a caller on another machine gets, whose own body would return 99.

@@ -1,20 +1,14 @@
 //! A reconciliation settles only the run that its caller has examined.
 
 use tairlock::{
-    Error, LossReason, Once, OnceRun, OnceStatus, Operation,
+    Error, LossReason, Once, OnceRun, Operation,
     testing::{Fault, TestStore},
 };
 
 use crate::{
-    DECLINED, Outcome, RECORD, assert_unknown, interrupt, jobs::Jobs as _, ms, next_caller, secs,
+    DECLINED, Outcome, RECORD, assert_unknown, interrupt, jobs::Jobs as _, ms, next_caller, run_of,
+    secs,
 };
-
-async fn run_of(once: &Once<u32>) -> OnceRun {
-    match once.status().await.unwrap() {
-        OnceStatus::Unknown { run, .. } | OnceStatus::Running { run, .. } => run,
-        other => panic!("{other:?}"),
-    }
-}
 
 #[tokio::test]
 async fn second_reconciler_leaves_the_retry_alone() {
@@ -40,7 +34,6 @@ async fn second_reconciler_leaves_the_retry_alone() {
 }
 
 #[tokio::test]
-#[expect(deprecated, reason = "the forms that name no run keep working")]
 async fn run_in_progress_is_refused() {
     for form in 0..4 {
         let store = TestStore::new();
@@ -59,30 +52,28 @@ async fn run_in_progress_is_refused() {
         if form >= 2 {
             store.advance(secs(1)).await;
         }
-        assert_unknown(match form {
-            0 => store.run(operator.forget_unknown()).await,
-            1 => store.run(operator.resolve(&1)).await,
-            2 => operator.forget_run(&running).await,
-            _ => operator.resolve_run(&running, &1).await,
+        assert_unknown(match form % 2 {
+            0 => store.run(operator.forget_run(&running)).await,
+            _ => store.run(operator.resolve_run(&running, &1)).await,
         });
         assert_unknown(next_caller(&store).await);
     }
 }
 
 #[tokio::test]
-#[expect(deprecated, reason = "the forms that name no run keep working")]
-async fn rerun_that_ends_during_the_wait_is_refused() {
+async fn rerun_that_ends_during_the_wait_is_left_alone() {
     let store = TestStore::new();
     let (once, operator) =
         (store.client().job::<u32>("k"), store.machine("operator").once::<u32>("k"));
     interrupt(&once).await;
-    store.inject(Fault::slow(ms(500)).from_machine("operator").during(Operation::Inspect).on("k"));
+    let first = run_of(&operator).await;
     store.inject(Fault::command_lost().from_machine("operator").during(Operation::Acquire));
-    let forgotten = tokio::spawn(async move { operator.forget_unknown().await });
-    store.advance(ms(600)).await;
+    let forgotten = tokio::spawn(async move { operator.forget_run(&first).await });
+    store.advance(ms(100)).await;
     interrupt(&once.rerun_unknown(true)).await;
     store.advance(secs(3)).await;
-    assert_unknown(forgotten.await.unwrap());
+    assert!(!forgotten.await.unwrap().unwrap());
+    assert_unknown(next_caller(&store).await);
 }
 
 /// The run has lost its lock, and records its end between the reconciler's read and its write.
@@ -112,14 +103,14 @@ async fn reconciler_that_a_late_end_overtakes_is_refused() {
 
 /// Generic code failed with E0277, because these futures held an `Option<&T>`.
 #[tokio::test]
-#[expect(deprecated, reason = "the forms that name no run keep working")]
 async fn forgetting_is_send_for_any_result() {
-    fn forget<T>(once: &Once<T>, run: &OnceRun) -> impl Future<Output = Outcome<[bool; 3]>> + Send {
-        let (named, unknown, any) = (once.forget_run(run), once.forget_unknown(), once.forget());
-        async { Ok([named.await?, unknown.await?, any.await?]) }
+    fn forget<T>(once: &Once<T>, run: &OnceRun) -> impl Future<Output = Outcome<[bool; 2]>> + Send {
+        let named = once.forget_run(run);
+        let any = once.forget();
+        async { Ok([named.await?, any.await?]) }
     }
     let store = TestStore::new();
     let once = store.client().job::<u32>("k");
     interrupt(&once).await;
-    assert_eq!(forget(&once, &run_of(&once).await).await.unwrap(), [true, false, false]);
+    assert_eq!(forget(&once, &run_of(&once).await).await.unwrap(), [true, false]);
 }

@@ -95,7 +95,7 @@ table! {
     GuardedUpdate   [Y, N, Y, N, Y, Y, N, Y, N] "Values::update"
     FencedWrite     [Y, N, Y, N, Y, Y, N, Y, N] "Fenced::set"
     Once            [Y, Y, Y, N, Y, Y, Y, N, Y] "Once::run Once::try_run"
-    Reconciliation  [Y, Y, Y, N, Y, Y, Y, N, Y] "Once::forget Once::forget_run Once::forget_unknown Once::resolve Once::resolve_run UnknownRun::forget UnknownRun::resolve"
+    Reconciliation  [Y, Y, Y, N, Y, Y, Y, N, Y] "Once::forget Once::forget_run Once::resolve_run UnknownRun::forget UnknownRun::resolve"
     Request         [Y, Y, Y, N, Y, Y, Y, N, Y] ""
     HealthCheck     [Y, Y, Y, N, Y, N, N, N, N] "Client::check_health Client::doctor"
 }

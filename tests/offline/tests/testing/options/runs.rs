@@ -142,10 +142,7 @@ async fn reconciliation_of_an_earlier_run_spares_the_next() {
     call!(once.run(break_off)).unwrap_err();
     assert!(!call!(once.resolve_run(&run, &())).unwrap());
     assert!(!call!(once.forget_run(&run)).unwrap());
-    #[expect(deprecated, reason = "it forgets whichever run is unknown")]
-    let forgotten = call!(once.forget_unknown());
-    assert!(forgotten.unwrap());
-    assert!(matches!(call!(once.status()), Ok(OnceStatus::Missing)));
+    assert!(matches!(call!(once.status()), Ok(OnceStatus::Unknown { .. })));
 }
 
 #[tokio::test]
