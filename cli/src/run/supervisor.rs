@@ -226,10 +226,9 @@ impl<'a> Supervisor<'a> {
         if self.lease.is_at_max_hold() && self.lease.valid_until() == self.deadlines.valid_until {
             return Loss::Lease(LossReason::MaxHold);
         }
-        let error = self.lease.loss_error(LossReason::Unreachable);
-        match (self.stopped_for, error.key().map(Shortfall::of)) {
+        match (self.stopped_for, self.lease.loss_error(LossReason::Unreachable)) {
             (Some(time), _) => Loss::Stopped(time),
-            (None, Some(pause @ Shortfall::Pause(_))) => Loss::Pause(pause),
+            (None, tairlock::Error::Lost { cause: Some(pause), .. }) => Loss::Pause(pause),
             (None, _) => Loss::Lease(LossReason::Unreachable),
         }
     }

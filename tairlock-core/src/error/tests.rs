@@ -13,7 +13,7 @@ fn timed_out(never_expires: bool) -> Error {
 }
 
 fn lost(reason: LossReason) -> Error {
-    Error::Lost { key: key(), reason }
+    Error::Lost { key: key(), reason, cause: None }
 }
 
 fn failed(operation: Operation, kind: BackendErrorKind, text: &str) -> Error {

@@ -24,16 +24,18 @@ pub fn on_reply(lease: &Lease, reply: Result<Response, BackendError>) -> Result<
     let key = lease.key().clone();
     // A lease ends before its key, so the server may still have known the writer.
     if let LeaseState::Lost(reason) = lease.state() {
-        return Err(Error::Lost { key, reason });
+        return Err(Error::Lost { key, reason, cause: None });
     }
     let error = match reply {
         Ok(Response::AlreadyHeld) => {
             lease.lock().usage.is_downgraded = true;
             return Ok(());
         }
-        Ok(Response::NotQueued) => return Err(Error::Lost { key, reason: LossReason::KeyMissing }),
+        Ok(Response::NotQueued) => {
+            return Err(Error::Lost { key, reason: LossReason::KeyMissing, cause: None });
+        }
         Ok(Response::OtherKind(_)) => {
-            return Err(Error::Lost { key, reason: LossReason::HeldByOther });
+            return Err(Error::Lost { key, reason: LossReason::HeldByOther, cause: None });
         }
         Ok(other) => {
             let text = format!("a downgrade got an unexpected reply: {other:?}");

@@ -106,7 +106,7 @@ impl Extension {
 fn outcome(lease: &Lease, error: Option<BackendError>) -> Result<Duration, Error> {
     let key = lease.key().clone();
     match (lease.state(), error) {
-        (LeaseState::Lost(reason), _) => Err(Error::Lost { key, reason }),
+        (LeaseState::Lost(reason), _) => Err(Error::Lost { key, reason, cause: None }),
         // The client was closed, which has released the lock.
         (LeaseState::Released, _) => Err(Error::Closed),
         (_, Some(error)) => {

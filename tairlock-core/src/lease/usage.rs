@@ -101,7 +101,7 @@ impl Lease {
                 Ok(Guard { key, token: self.token().clone() })
             }
             // Another thread is ending the guard.
-            None => Err(Error::Lost { key, reason: LossReason::HeldByOther }),
+            None => Err(Error::Lost { key, reason: LossReason::HeldByOther, cause: None }),
         }
     }
 

@@ -79,7 +79,7 @@ impl Resumption {
         let partial = Response::unsettled(&reply);
         let (reply, _) = Response::split(reply);
         let valid_until = self.began + self.key_ttl().validity();
-        let lost = |reason| Err(Error::Lost { key: key.clone(), reason });
+        let lost = |reason| Err(Error::Lost { key: key.clone(), reason, cause: None });
         match reply {
             Ok(Response::Renewed) if hold.max.is_some_and(|max| now >= self.began + max) => {
                 lost(LossReason::MaxHold)

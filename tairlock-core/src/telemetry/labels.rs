@@ -100,7 +100,12 @@ mod tests {
             Error::NoQuorum { key: key(), error },
             Error::OtherKind { key: key(), wanted, found },
             Error::NoDefaultClient,
-            Error::NotReplicated { key: key(), acked: 0, required: 1 },
+            Error::NotReplicated {
+                key: key(),
+                acked: 0,
+                required: 1,
+                cause: crate::Shortfall::Replicas,
+            },
         ];
         assert_eq!(
             errors.each_ref().map(refusal),

@@ -65,8 +65,14 @@ pub(crate) fn of_kind(kind: &str) -> Rejection {
             Error::OtherKind { key: key(), wanted: LockKind::Exclusive, found: LockKind::ReadWrite }
                 .into()
         }
-        "not-replicated" => Error::NotReplicated { key: key(), acked: 0, required: 1 }.into(),
-        "lost" => Error::Lost { key: key(), reason: LossReason::Expired }.into(),
+        "not-replicated" => Error::NotReplicated {
+            key: key(),
+            acked: 0,
+            required: 1,
+            cause: tairlock::Shortfall::Replicas,
+        }
+        .into(),
+        "lost" => Error::Lost { key: key(), reason: LossReason::Expired, cause: None }.into(),
         "maybe-committed" => {
             Error::MaybeCommitted { key: key(), error: fault(BackendErrorKind::Timeout) }.into()
         }

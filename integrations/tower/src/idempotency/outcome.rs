@@ -136,7 +136,7 @@ mod tests {
     fn extension_takes_precedence_over_status() {
         assert_eq!(outcome(500, |parts| _ = parts.extensions.insert(NotExecuted)), NotExecuted);
         let key = Key::new("k").unwrap();
-        let lost = Error::Lost { key: key.clone(), reason: LossReason::Expired };
+        let lost = Error::Lost { key: key.clone(), reason: LossReason::Expired, cause: None };
         let busy = Error::Busy { key, kind: tairlock::LockKind::Exclusive };
         for error in [lost, busy, Error::Closed] {
             let problem = Problem::from_error(&error).response().into_parts().0;

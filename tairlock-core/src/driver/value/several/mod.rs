@@ -324,7 +324,7 @@ impl SeveralValues {
             TransactionOutcome::Committed => return Ok(None),
             TransactionOutcome::Lost(reason) => {
                 let key = self.guard.as_ref().map_or_else(key, |lease| lease.key().clone());
-                (UpdateResult::Failed, Error::Lost { key, reason })
+                (UpdateResult::Failed, Error::Lost { key, reason, cause: None })
             }
             TransactionOutcome::Failed(error) => {
                 (UpdateResult::Failed, Error::Backend { key: Some(key()), operation, error })
