@@ -127,16 +127,6 @@ fn unknown_outcome_recommends_nothing_that_removes_a_success() {
 }
 
 #[test]
-fn root_cause_of_a_conflict_is_a_conflict() {
-    let conflict = Error::Conflict { key: key(), expected: Some(1), found: Some(2) };
-    let first: &dyn std::error::Error = &conflict;
-    let root = std::iter::successors(Some(first), |error| error.source()).last().unwrap();
-    let root = root.downcast_ref::<Error>().unwrap();
-    assert!(root.is_conflict() && root.key().is_none(), "{root}");
-    assert_eq!(root.to_string(), "the value was changed meanwhile");
-}
-
-#[test]
 fn missing_or_unreadable_certificates_get_their_remedies() {
     for (cause, remedy) in [
         ("a:1: invalid peer certificate: UnknownIssuer", "`ca-certificates`"),

@@ -2,7 +2,7 @@
 
 use std::{error::Error as StdError, iter, marker::PhantomData, ops::Deref};
 
-use crate::{Error, Key};
+use crate::{Error, Key, error::Changed};
 
 /// An error that may be a conflict: another client changed the value first, and nothing was written.
 ///
@@ -178,10 +178,10 @@ dyn_errors!(dyn StdError, dyn StdError + Send, dyn StdError + Send + Sync);
 
 /// Returns `Some` if `error` or one of its sources is a conflict, with the key if it is known.
 fn conflict_in<'a>(error: &'a (dyn StdError + 'static)) -> Option<Option<&'a Key>> {
-    let mut errors = causes(error).filter_map(<dyn StdError>::downcast_ref::<Error>);
-    let conflict = errors.find(|error| error.is_conflict())?;
-    // `#[error(transparent)]` shows only the source of a conflict, whose key is a placeholder.
-    Some(conflict.source().and(conflict.key()))
+    causes(error).find_map(|cause| match cause.downcast_ref::<Error>() {
+        Some(error) => error.is_conflict().then(|| error.key()),
+        None => cause.is::<Changed>().then_some(None),
+    })
 }
 
 /// Returns `error` and its sources.
