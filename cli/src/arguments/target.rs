@@ -134,7 +134,7 @@ pub(crate) struct TargetArguments {
         env = "TAIRLOCK_TIMEOUT", hide_env_values = true,
         value_name = "TIME",
         default_value = "1s",
-        value_parser = |text: &str| time::parse(unquoted(text))
+        value_parser = |text: &str| time::duration(unquoted(text))
     )]
     pub(crate) timeout: Duration,
 }

@@ -1,68 +1,15 @@
 //! Times, keys and other text as people type them, and as other programs store them.
 
-use std::process::Command;
-
-use crate::fixtures::{TAIRLOCK, server};
+use crate::fixtures::server;
 
 const UUID: &str = "6d2705e7-cb6f-40f4-bab3-723327937a36";
 
 #[test]
-fn time_that_was_probably_meant_otherwise_is_explained() {
+fn forever_is_a_time() {
     let (_server, cli) = server();
-    for (time, warning) in [
-        (
-            "5M",
-            "tairlock: \"5M\" is read as 5months: `M` means months; write `m` for minutes, or `months`\n",
-        ),
-        (
-            "1 5s",
-            "tairlock: \"1 5s\" is read as 15s: digits with a space between are one number; give each its unit\n",
-        ),
-        ("1m30s", ""),
-    ] {
-        let ran = cli.output(&["run", "job", "--wait", time, "true"]);
-        assert_eq!((ran.code, &*ran.stderr), (Some(0), warning));
-    }
     let endless = ["--wait", "--kill-after", "--timeout", "--max-hold"].map(|it| [it, "forever"]);
     let ran = cli.output(&[&["run", "job"], endless.as_flattened(), &["true"]].concat());
     assert_eq!((ran.code, &*ran.stderr), (Some(0), ""));
-}
-
-#[test]
-fn doubtful_time_in_a_variable_is_explained_once() {
-    let (_server, cli) = server();
-    for name in ["TAIRLOCK_TTL", "TAIRLOCK_TIMEOUT"] {
-        let mut command = Command::new("env");
-        let command = command.args([&format!("{name}=1 30s"), TAIRLOCK, "run", "job", "true"]);
-        let ran = cli.output_of(command);
-        assert_eq!(ran.stderr.matches("give each its unit").count(), 1, "{name}: {ran:?}");
-    }
-}
-
-#[test]
-fn long_timeout_without_a_unit_is_explained_once() {
-    let (_server, cli) = server();
-    let mut command = Command::new("env");
-    let ran = cli.output_of(command.args(["TAIRLOCK_TIMEOUT=500", TAIRLOCK, "run", "job", "true"]));
-    assert_eq!(ran.code, Some(0), "{ran:?}");
-    assert_eq!(ran.stderr.matches("without a unit means seconds").count(), 1, "{ran:?}");
-}
-
-#[test]
-fn doubtful_timeout_is_named_only_where_it_applies() {
-    let (_server, cli) = server();
-    for (arguments, subjects) in [
-        ("run job true", &["tairlock: TAIRLOCK_TIMEOUT"][..]),
-        ("run job --timeout 30s true", &[]),
-        ("--timeout 30s run job true", &[]),
-        ("run job --timeout 600 true", &["tairlock: \"600\""]),
-    ] {
-        let mut command = Command::new("env");
-        command.args(["TAIRLOCK_TIMEOUT=500", TAIRLOCK]).args(arguments.split(' '));
-        let ran = cli.output_of(&mut command);
-        let found = ran.stderr.lines().filter_map(|line| line.split(" is read as ").next());
-        assert_eq!(Vec::from_iter(found), subjects, "{arguments}");
-    }
 }
 
 #[test]

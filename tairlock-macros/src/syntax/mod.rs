@@ -18,6 +18,5 @@ pub(crate) mod option_values;
 mod receiver;
 mod runtime_entry;
 pub(crate) mod stored_type;
-mod time_grammar;
 pub(crate) mod validate;
 pub(crate) mod written_type;

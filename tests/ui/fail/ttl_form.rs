@@ -30,9 +30,4 @@ async fn no_time() -> Result<(), Error> {
     Ok(())
 }
 
-#[distributed_lock(key = "a", ttl = "1 5s")]
-async fn split_number() -> Result<(), Error> {
-    Ok(())
-}
-
 fn main() {}

@@ -170,17 +170,6 @@ fn twins_have_one_source() {
     check(&differ);
 }
 
-#[test]
-fn command_line_has_the_times_of_the_attributes() {
-    let read = |path| fs::read_to_string(root().join(path)).expect(path);
-    let source = read("tairlock-macros/src/syntax/time_grammar.rs").replace("pub(crate)", "pub");
-    let copy = "tairlock-core/src/time/grammar.rs";
-    if env::var("TWINS").is_ok_and(|what| what == "overwrite") && read(copy) != source {
-        fs::write(root().join(copy), &source).expect(copy);
-    }
-    assert!(read(copy) == source, "TWINS=overwrite makes {copy} again");
-}
-
 /// A public item, and the lines of its documentation; they are none before its first line if it has no documentation.
 #[derive(Debug, PartialEq, Eq)]
 struct Item {

@@ -2,7 +2,6 @@
 
 #[cfg(feature = "rustls")]
 mod certificate_files;
-mod doubts;
 mod environment;
 mod padding;
 mod secret_file;
@@ -11,10 +10,9 @@ mod settings;
 mod tests;
 mod url;
 
-pub use doubts::{doubt_warnings, timeout_doubt};
 pub use environment::{
-    Environment, check_ignored_variables, is_on, parse_confirm, read_command_set, read_confirm,
-    read_switch, read_ttl,
+    Environment, check_ignored_variables, is_on, parse_confirm, parse_time, read_command_set,
+    read_confirm, read_switch, read_ttl,
 };
 pub use padding::{check_prefix_variable, padding_warnings, prefix_flag_warning};
 use redis::Client;

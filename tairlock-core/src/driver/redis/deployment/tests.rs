@@ -309,17 +309,3 @@ fn padded_prefix_is_refused() {
         assert!(error.ends_with("to `prefix` (`--prefix`)"), "{error}");
     }
 }
-
-#[test]
-fn only_a_long_timeout_without_a_unit_is_doubtful() {
-    let doubts = |setting, value: &str| doubt_warnings(&[setting], |_| Some(value.into()));
-    let warning = "TAIRLOCK_TIMEOUT is read as 500s: a number without a unit means seconds; add \
-                   `ms` or `s`";
-    for value in ["500", " '500' "] {
-        assert_eq!(doubts("timeout", value), [warning]);
-    }
-    for value in ["500s", "500ms", "99", "0.5", "inf"] {
-        assert_eq!(doubts("timeout", value), [""; 0], "{value}");
-    }
-    assert_eq!(doubts("ttl", "500"), [""; 0]);
-}
