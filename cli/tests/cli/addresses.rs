@@ -20,9 +20,8 @@ fn typed_address_names_the_same_lock() {
     let holder = holder.start(&["run", "pay", "--", "sh", "-c", "echo ready; exec sleep 600"]);
     assert_eq!(holder.line(), "ready");
     let ignored = "tairlock: a part of the server's address is ignored: the option `timeout`\n";
-    let quoted = "tairlock: TAIRLOCK_URL has quotes around its value; tairlock ignores that\n";
     for (url, warning) in [
-        (format!("\u{feff}\"REDIS://:s3c retpw@{at}/3\"\r\n"), quoted),
+        (format!("\u{feff}\"REDIS://:s3c retpw@{at}/3\"\r\n"), ""),
         (format!("redis://:s3c retpw@{at}/3?db=3&timeout=5"), ignored),
     ] {
         let mut command = Command::new(TAIRLOCK);
@@ -187,7 +186,7 @@ fn quoted_prefix_is_refused_unless_the_flag_has_it() {
     assert!(stderr.contains("TAIRLOCK_PREFIX has quotes around its value"), "{stderr}");
     assert!(stderr.contains("`--prefix`"), "{stderr}");
     let ran = cli.output(&[&["--prefix", "\"shop:\""], &run[..]].concat());
-    assert_eq!((ran.code, ran.stderr.matches("--prefix has quotes").count()), (Some(0), 1));
+    assert_eq!(ran.code, Some(0), "{ran:?}");
     let record = redis::cmd("EXISTS").arg("\"shop:\"job:tairlock:once").query(&mut server.cli());
     assert_eq!(record, Ok(true));
 }

@@ -3,7 +3,7 @@
 #[cfg(feature = "rustls")]
 mod certificate_files;
 mod environment;
-mod padding;
+mod prefix;
 mod secret_file;
 mod settings;
 #[cfg(test)]
@@ -14,7 +14,7 @@ pub use environment::{
     Environment, check_ignored_variables, is_on, parse_confirm, parse_time, read_command_set,
     read_confirm, read_switch, read_ttl,
 };
-pub use padding::{check_prefix_variable, padding_warnings, prefix_flag_warning};
+pub use prefix::check_prefix_variable;
 use redis::Client;
 pub use settings::{Naming, TargetSettings};
 

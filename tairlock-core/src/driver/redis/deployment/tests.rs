@@ -264,27 +264,7 @@ fn variable_sets_each_command_set() {
 }
 
 #[test]
-fn padding_of_every_variable_is_named_without_its_value() {
-    let names = std::cell::RefCell::new(std::collections::BTreeSet::new());
-    _ = Environment::read(|name| {
-        names.borrow_mut().insert(name);
-        None
-    });
-    for name in names.into_inner().into_iter().filter(|name| name != "TAIRLOCK_PREFIX") {
-        let warnings = |value: &str| padding_warnings(|it| (it == name).then(|| value.into()));
-        assert!(warnings("s3c retpw").is_empty());
-        for (value, padding) in [
-            ("\"s3c\"\r", "quotes"),
-            ("''", "quotes"),
-            ("s3c\r", "a carriage return"),
-            ("\u{feff}s3c", "a byte order mark"),
-            (" s3c", "white space"),
-        ] {
-            let [warning] = &warnings(value)[..] else { panic!("{name}: {value:?}") };
-            assert!(warning.starts_with(&format!("{name} has {padding} around")), "{warning}");
-            assert!(!warning.contains("s3c"), "{warning}");
-        }
-    }
+fn quotes_are_ignored_around_a_time_and_named_around_a_path() {
     let read = environment(&[("TIMEOUT", "'2s'")]).unwrap();
     assert_eq!(read.timeout, Some(Duration::from_secs(2)));
     let text = target(&[("URL", "redis://a"), ("PASSWORD_FILE", "\"/run/s3c\"")]);
