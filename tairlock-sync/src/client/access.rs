@@ -56,7 +56,7 @@ impl ClientBuilder {
     /// Certificates that cannot be parsed, and a key that does not match its certificate, count as a failure: the client goes on
     /// with the last valid ones for that server. No error shows their content. Open connections keep their certificates.
     ///
-    /// The PEM text may have byte order marks, indentation, and sections of `TRUSTED CERTIFICATE`.
+    /// The PEM text may have byte order marks and indentation. A `TRUSTED CERTIFICATE` is refused.
     #[cfg(feature = "rustls-no-provider")]
     pub fn certificates<E: Into<Box<dyn Error + Send + Sync>>>(
         mut self,

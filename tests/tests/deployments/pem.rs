@@ -54,7 +54,7 @@ fn pem_is_read_as_people_save_it() {
         |pem| format!("\u{feff}{}", pem.replace('\n', "\r\n")),
         |pem| pem.lines().flat_map(|line| ["  \t", line, " \n\n"]).collect(),
         |pem| pem.trim_end().to_owned(),
-        |pem| pem.replace("CERTIFICATE", "TRUSTED CERTIFICATE"),
+        |pem| pem.replace('\n', " "),
         |pem| format!("Bag Attributes\n    friendlyName: x\n{pem}"),
     ];
     for (number, form) in forms.into_iter().enumerate() {
@@ -73,9 +73,9 @@ fn unusable_pem_is_named_and_not_shown() {
         (0, key.clone(), "`root_cert` has no certificate"),
         (0, without_a_line(ca), "`root_cert` is damaged"),
         (0, ca[.."-----BEGIN CERT".len()].to_owned(), "`root_cert` is damaged"),
-        (0, ca.replace("CERT", "TRUSTED CERT").replacen("MII", "MIM", 1), "`root_cert` is damaged"),
+        (0, format!("{ca}{}", &ca[..ca.len() / 2]), "`root_cert` is damaged"),
+        (0, ca.replace("CERT", "TRUSTED CERT") + ca, "`root_cert` has a `TRUSTED CERTIFICATE`"),
         (1, without_a_line(cert), "`client_cert` is damaged"),
-        (1, format!("{cert}{key}").replace('\n', " "), "`client_cert` has lost its line breaks"),
         (1, VERSION_1.to_owned(), "`client_cert` is not of X.509 version 3"),
         (2, key.replace('\n', "\\n"), "`client_key` has lost its line breaks"),
         (2, key[..key.len() / 2].to_owned(), "`client_key` is damaged"),

@@ -35,13 +35,14 @@ pub(crate) fn validate(certificates: &TlsCertificates) -> Result<TlsCertificates
 }
 
 fn authorities(input: &[u8]) -> Result<Vec<u8>, Flaw> {
-    let pem = pem::authorities(input)?;
+    let pem = pem::certificates(input)?;
     let (_, invalid) = RootCertStore::empty().add_parsable_certificates(decode(&pem)?);
     if invalid == 0 { Ok(pem) } else { Err(DAMAGED) }
 }
 
 fn identity(input: &ClientTlsConfig) -> Result<ClientTlsConfig, (Part, Flaw)> {
-    let client_cert = pem::chain(&input.client_cert).map_err(|flaw| (Part::Certificate, flaw))?;
+    let client_cert =
+        pem::certificates(&input.client_cert).map_err(|flaw| (Part::Certificate, flaw))?;
     let chain = decode(&client_cert).map_err(|flaw| (Part::Certificate, flaw))?;
     let client_key = pem::private_key(&input.client_key).map_err(|flaw| (Part::Key, flaw))?;
     let key = PrivateKeyDer::from_pem_slice(&client_key).map_err(|_| (Part::Key, DAMAGED))?;
