@@ -3,7 +3,10 @@
 
 use std::sync::LazyLock;
 
-use tairlock_tower::idempotency::{HEADER, Idempotency, KeyScope};
+use tairlock_tower::{
+    __private::KeyScope,
+    idempotency::{HEADER, Idempotency},
+};
 
 static IDEMPOTENCY: LazyLock<Idempotency> =
     LazyLock::new(|| Idempotency::new(tairlock::Client::in_memory()));

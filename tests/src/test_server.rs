@@ -7,8 +7,8 @@ use std::{
 };
 
 use redis::cluster::{ClusterClient, NodeAddress};
-use tairlock::{Confirm, Key, Token, Ttl, memory::SharedStore};
-use tairlock_core::{driver::redis::deployment::Deployment, op::Op, time};
+use tairlock::{Confirm, Key, Token, memory::SharedStore};
+use tairlock_core::{Ttl, driver::redis::deployment::Deployment, op::Op, time};
 
 use crate::{
     deployment::{Cluster, Replicated, Sentinels},

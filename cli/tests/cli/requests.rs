@@ -2,7 +2,10 @@
 
 use serde_json::{Value, json};
 use tairlock_tests::server::Server;
-use tairlock_tower::idempotency::{Admission, Fingerprint, Idempotency};
+use tairlock_tower::{
+    __private::{Admission, Fingerprint},
+    idempotency::Idempotency,
+};
 
 use crate::fixtures::{Cli, patient, server};
 

@@ -13,6 +13,7 @@ pub trait IntoLabel<Form> {
     ///
     /// # Errors
     /// [`ConfigError::BadLabel`].
+    #[doc(hidden)]
     fn into_label(self) -> Result<Label, ConfigError>;
 }
 

@@ -13,6 +13,7 @@ pub struct Term(Lease);
 impl Term {
     /// Creates the term of a lease that has a fence.
     #[must_use]
+    #[doc(hidden)]
     pub const fn new(lease: Lease) -> Self {
         Self(lease)
     }

@@ -50,7 +50,7 @@ pub enum ConfigError {
         /// The key.
         key: String,
     },
-    /// The TTL is outside [`Ttl::MIN`](crate::Ttl::MIN) `..=` [`Ttl::MAX`](crate::Ttl::MAX).
+    /// The TTL is outside 10 ms to 24 days.
     #[error("`ttl` is out of range: {given:?}; pass {min:?} to {} days", max.as_secs() / 86_400)]
     TtlOutOfRange {
         /// The value that was given.

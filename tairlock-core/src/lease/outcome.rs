@@ -40,6 +40,7 @@ impl LeaseState {
     ///
     /// `self` is the state before the release; `release` is the outcome of the release, if there was one.
     #[must_use]
+    #[doc(hidden)]
     pub const fn loss_after(self, release: Option<ReleaseOutcome>) -> Option<LossReason> {
         match (self, release) {
             (Self::Lost(reason), _) => Some(reason),

@@ -70,6 +70,7 @@ impl Deployment {
     }
 }
 
+#[doc(hidden)]
 impl TestServer {
     /// Refuses operations from now on whose keys are in different slots of a cluster.
     pub fn check_slots(&self) {

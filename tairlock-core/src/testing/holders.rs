@@ -60,6 +60,7 @@ impl Drop for HeldElsewhere {
     }
 }
 
+#[doc(hidden)]
 impl TestServer {
     /// Acquires `key` for a machine that no test runs. It holds the lock until the result is dropped.
     ///

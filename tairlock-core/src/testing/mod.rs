@@ -57,6 +57,7 @@ pub struct Delivery {
     pub reply: Result<Response, BackendError>,
 }
 
+#[doc(hidden)]
 impl TestServer {
     /// Creates an empty server. Runs with the same `seed` draw the same tokens and pauses.
     #[must_use]
@@ -72,7 +73,6 @@ impl TestServer {
 
     /// Returns the clock of the server and of its clients.
     #[must_use]
-    #[doc(hidden)]
     pub const fn virtual_clock(&self) -> &Arc<VirtualClock> {
         &self.clock
     }
@@ -84,7 +84,6 @@ impl TestServer {
     }
 
     /// Lets the server execute `op` of `machine`, by `execute`. A fault may prevent that, or change the reply.
-    #[doc(hidden)]
     pub fn serve(
         &self,
         machine: &str,

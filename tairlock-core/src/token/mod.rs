@@ -30,10 +30,12 @@ pub struct Token {
 
 impl Token {
     /// The largest length of a generated token, in bytes.
+    #[doc(hidden)]
     pub const MAX_LEN: usize = 200;
 
     /// Generates a unique token with `label` and the wall clock's time in milliseconds.
     #[must_use]
+    #[doc(hidden)]
     pub fn generate(label: &Label) -> Self {
         Self::generate_at(label, &Clock::system())
     }
@@ -67,6 +69,7 @@ impl Token {
 
     /// Creates a token from `bytes`, for tests, simulations and drivers.
     #[must_use]
+    #[doc(hidden)]
     pub fn from_bytes(bytes: impl AsRef<[u8]>) -> Self {
         Self { bytes: bytes.as_ref().into(), permits: None }
     }

@@ -26,6 +26,7 @@ impl LockKind {
 
     /// Returns the number of permits.
     #[must_use]
+    #[doc(hidden)]
     pub const fn capacity(self) -> u32 {
         match self {
             Self::Exclusive => 1,

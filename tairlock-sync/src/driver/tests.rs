@@ -12,7 +12,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use crate::{
+    __private::{self as private, hold, outcome},
+    BackendError, BackendErrorKind, Client, Error, Key, LeaseState, LossReason, ReleaseOutcome,
+    io::BlockingIo,
+};
 use tairlock_core::{
+    Label,
     client::config::ClientOptions,
     driver::{
         BoxFuture,
@@ -25,13 +31,6 @@ use tairlock_core::{
     options::{CommandSet, Timeouts, WaitMode},
     proto::OnInvalidation,
     time::{self, Clock},
-};
-
-use crate::{
-    __private::{self as private, hold, outcome},
-    BackendError, BackendErrorKind, Client, Error, Key, Label, LeaseState, LossReason,
-    ReleaseOutcome,
-    io::BlockingIo,
 };
 
 const LONG: Duration = Duration::from_secs(60);

@@ -96,7 +96,7 @@ impl TestStore {
     /// Returns the client of `machine`. The same name is the same client.
     ///
     /// # Panics
-    /// If the name cannot be a [`Label`](crate::Label).
+    /// If the name cannot be a [label](crate::ClientBuilder::label).
     #[must_use]
     #[track_caller]
     pub fn machine(&self, machine: &str) -> Client {

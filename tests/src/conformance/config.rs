@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use tairlock::{BackendErrorKind, ConfigError, Error, Key, Ttl};
+use tairlock::{BackendErrorKind, ConfigError, Error, Key};
+use tairlock_core::Ttl;
 
 use super::{Context, take};
 use crate::driver::{Config, LockOptions, TestClient};

@@ -5,7 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tairlock::{ConfigError, Error, LeaseState, LossReason, ReleaseOutcome, Ttl};
+use tairlock::{ConfigError, Error, LeaseState, LossReason, ReleaseOutcome};
+use tairlock_core::Ttl;
 
 use super::{Context, assert_busy, take};
 

@@ -8,7 +8,8 @@ use proptest::{
     prelude::*,
     sample::{select, subsequence},
 };
-use tairlock::{BackendErrorKind, Confirm, Key, Token, Ttl};
+use tairlock::{BackendErrorKind, Confirm, Key, Token};
+use tairlock_core::Ttl;
 use tairlock_core::op::{KeyState, Op, Renewal, Response};
 use tairlock_core::{FenceRetention, Permits, memory::Health};
 

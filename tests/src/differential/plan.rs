@@ -143,7 +143,8 @@ fn shrink(pipeline: &mut Pipeline<'_>, failure: &Failure) -> String {
 mod tests {
     use std::time::Duration;
 
-    use tairlock::{Token, Ttl};
+    use tairlock::Token;
+    use tairlock_core::Ttl;
     use tairlock_core::{Permits, op::Op};
 
     use super::*;

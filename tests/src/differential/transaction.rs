@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use proptest::{option, prelude::*, sample::select};
-use tairlock::{Expiry, Key, Token, Ttl};
+use tairlock::{Expiry, Key, Token};
 use tairlock_core::{
-    Permits,
+    Permits, Ttl,
     op::Op,
     value::{
         Guard, InitialVersion, NewValue, Part, StoredValue, Transaction, ValueAction, ValueOp,

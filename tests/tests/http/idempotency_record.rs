@@ -6,8 +6,9 @@ use bytes::Bytes;
 use tairlock::Client;
 use tairlock_tests::{Proxy, Server, proxy::Fault};
 use tairlock_tower::{
+    __private::{Admission, Completion, Execution, Fingerprint},
     Idempotency, OnIncomplete, Problem, Rejection,
-    idempotency::{Admission, Completion, Execution, Fingerprint, StoredResponse},
+    idempotency::StoredResponse,
 };
 
 use crate::{start_server, with_timeout};

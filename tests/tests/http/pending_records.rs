@@ -5,8 +5,9 @@ use std::time::Duration;
 use tairlock::{BackendErrorKind, Client, Confirm, Error, testing::TestStore};
 use tairlock_tests::{Server, jobs::Jobs as _};
 use tairlock_tower::{
+    __private::{Admission, Completion, Fingerprint},
     Idempotency, Problem, Rejection,
-    idempotency::{Admission, Completion, Fingerprint, OnIncomplete},
+    idempotency::OnIncomplete,
 };
 
 use crate::start_server;

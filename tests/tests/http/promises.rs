@@ -6,8 +6,8 @@ use std::{sync::Arc, time::Duration};
 
 use tairlock::{LossReason, testing::TestStore};
 use tairlock_tower::{
+    __private::{Admission, Fingerprint},
     Idempotency, OnIncomplete, RejectionHandler,
-    idempotency::{Admission, Fingerprint},
 };
 
 use crate::{

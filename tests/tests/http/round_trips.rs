@@ -8,8 +8,8 @@ use tairlock::{
 };
 use tairlock_tests::{HANG_TIMEOUT, Proxy, Server, deployment::Replicated, proxy};
 use tairlock_tower::{
+    __private::{Admission, Completion, Execution, Fingerprint},
     Idempotency, OnIncomplete, Rejection, RejectionHandler,
-    idempotency::{Admission, Completion, Execution, Fingerprint},
 };
 
 use crate::{

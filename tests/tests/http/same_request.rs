@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use tairlock::{Client, Codec};
 use tairlock_tower::{
+    __private::{Admission, Fingerprint},
     Idempotency, RejectionHandler,
-    idempotency::{Admission, Fingerprint},
 };
 
 use crate::{fixtures::Probe, http_client::post, services::FRAMEWORKS, with_timeout};

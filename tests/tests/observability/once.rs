@@ -74,7 +74,10 @@ async fn call_that_never_reaches_its_body_is_counted_once() {
 #[cfg(feature = "http")]
 #[tokio::test]
 async fn requests_are_counted_from_zero() {
-    use tairlock_tower::idempotency::{Admission, Completion, Idempotency, StoredResponse};
+    use tairlock_tower::{
+        __private::{Admission, Completion},
+        idempotency::{Idempotency, StoredResponse},
+    };
 
     recorder::listen();
     let store = TestStore::new();

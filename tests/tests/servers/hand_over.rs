@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use redis::{Connection, InfoDict};
-use tairlock::{Key, Token, Ttl};
-use tairlock_core::op::{EnterMode, Op, QueueEntry, Response};
+use tairlock::{Key, Token};
+use tairlock_core::{
+    Ttl,
+    op::{EnterMode, Op, QueueEntry, Response},
+};
 use tairlock_tests::{Server, exchange::send};
 
 /// Returns the entry of a waiter that polls. Its times are long, so that none ends on a busy machine.

@@ -11,9 +11,11 @@ use std::{
 
 use tairlock::{
     BackendError, BackendErrorKind, CommandSet, Confirm, Error, Expiry, Key, ReleaseOutcome, Token,
-    Ttl,
 };
-use tairlock_core::op::{EnterMode, Op, QueueEntry, Response};
+use tairlock_core::{
+    Ttl,
+    op::{EnterMode, Op, QueueEntry, Response},
+};
 use tairlock_tests::{
     Proxy, Server,
     driver::{Config, Driver, ElectionOptions, LockOptions, Part, TestClient, Value, ValueOptions},

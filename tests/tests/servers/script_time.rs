@@ -2,9 +2,9 @@
 
 use std::{fs, path::Path, thread};
 
-use tairlock::{BackendErrorKind, Error, Key, ReleaseOutcome, Token, Ttl};
+use tairlock::{BackendErrorKind, Error, Key, ReleaseOutcome, Token};
 use tairlock_core::{
-    FenceRetention, Permits,
+    FenceRetention, Permits, Ttl,
     doctor::Severity,
     op::{EnterMode, Op, QueueEntry, Renewal},
 };

@@ -10,9 +10,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tairlock::{Error, Key, ReleaseOutcome, Token, Ttl, WaitMode};
+use tairlock::{Error, Key, ReleaseOutcome, Token, WaitMode};
 use tairlock_core::{
-    Permits,
+    Permits, Ttl,
     op::{MIN_OFFER, Op, Response},
     options::DEFAULT_WAIT,
 };

@@ -196,6 +196,7 @@ impl Idempotency {
     /// # Errors
     /// [`Rejection::IdempotencyKeyMissing`], [`Rejection::IdempotencyKeyInvalid`],
     /// [`Rejection::IdempotencyScopeMissing`].
+    #[doc(hidden)]
     pub fn record_key(
         &self,
         request: &impl RequestHead,

@@ -124,7 +124,7 @@ fn attributes<A: Clone + Send, E: From<Error> + Send>(argument: A) {
 
 #[cfg(feature = "events")]
 mod requests {
-    use tairlock_tower::{LockKey, RequestLock, idempotency::Execution, mode::LockMode};
+    use tairlock_tower::{__private::Execution, LockKey, RequestLock, mode::LockMode};
 
     use super::{Client, Error, send};
 

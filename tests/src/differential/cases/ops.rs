@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use tairlock::{Key, Token, Ttl};
+use tairlock::{Key, Token};
 use tairlock_core::{
-    FenceRetention, Permits,
+    FenceRetention, Permits, Ttl,
     op::{EnterMode, Op, QueueEntry, Renewal},
 };
 

@@ -1,8 +1,8 @@
 //! A release by a user who may not publish: the first waiter gets its offer, and the others keep their places.
 
-use tairlock::{Key, Token, Ttl};
+use tairlock::{Key, Token};
 use tairlock_core::{
-    Permits,
+    Permits, Ttl,
     op::{EnterMode, MIN_OFFER, Op, PubSubChannel, QueueEntry, Response},
 };
 use tairlock_tests::{Server, exchange::send};

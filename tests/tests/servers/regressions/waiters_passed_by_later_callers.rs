@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use redis::Commands;
-use tairlock::{Key, ReleaseOutcome, Token, Ttl};
+use tairlock::{Key, ReleaseOutcome, Token};
 use tairlock_core::{
-    Permits,
+    Permits, Ttl,
     key::slot::waiters_key,
     op::{EnterMode, Op, QueueEntry},
 };

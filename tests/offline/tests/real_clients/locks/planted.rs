@@ -2,9 +2,9 @@
 
 use std::{cell::RefCell, rc::Rc};
 
-use tairlock::{Key, Token, Ttl};
+use tairlock::{Key, Token};
 use tairlock_core::{
-    Permits,
+    Permits, Ttl,
     op::{EnterMode, Op, QueueEntry, Renewal, Response},
 };
 use tairlock_offline::world::{Reply, Server};
