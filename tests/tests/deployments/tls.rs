@@ -60,6 +60,22 @@ fn tls_certificates_apply_to_all_nodes() {
     });
 }
 
+/// redis-rs is built without TLS for smol, and would refuse to connect outside of a tokio runtime.
+#[test]
+#[cfg(feature = "async-std")]
+fn tls_works_without_a_tokio_runtime() {
+    let certificates = Certificates::create().expect("certificates");
+    let server = Server::redis7().tls(&certificates).start().expect("a server");
+    let trust = TlsCertificates { client_tls: None, root_cert: Some(certificates.authority()) };
+    let builder = tairlock::Client::builder().url(server.tls_url());
+    let builder = builder.certificates(move |_| Ok::<_, Infallible>(trust.clone()));
+    let builder = builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT);
+    let released = async_std::task::block_on(async {
+        builder.build().await?.lock("k").wait(HANG_TIMEOUT).acquire().await?.release().await
+    });
+    assert_eq!(released.expect("a lock"), ReleaseOutcome::Released);
+}
+
 #[test]
 fn mismatch_of_tls_names_its_remedy() {
     tairlock_core::driver::redis::tls::choose_cryptography();
