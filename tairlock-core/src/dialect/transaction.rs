@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     BackendError, BackendErrorKind, LossReason,
+    error::cause::Cause,
     op::Response,
     value::{
         MAX_VALUES, NewValue, Part, StoredValue, Transaction, ValueAction, WriteId, expiry_unstated,
@@ -188,9 +189,7 @@ fn decode(
     let words = match reply {
         Reply::Array(words) => words,
         // From a node of a cluster that was given as one server, or from Tair's proxy. No retry would help.
-        Reply::Error(error)
-            if ["CROSSSLOT", "same slot"].iter().any(|it| error.to_string().contains(it)) =>
-        {
+        Reply::Error(error) if error.is(&Cause::CrossSlot) => {
             return Decoded::Error(transaction.cross_slot_error().unwrap_or(error));
         }
         other => return unexpected(other),

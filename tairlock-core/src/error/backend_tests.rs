@@ -1,6 +1,9 @@
 //! Tests of the kinds and texts of errors that servers send.
 
-use super::backend::*;
+use super::{
+    backend::*,
+    cause::{Cause, Denied},
+};
 
 #[test]
 fn only_a_listed_refusal_proves_that_nothing_ran() {
@@ -113,6 +116,24 @@ fn error_prefix_determines_the_kind() {
         ),
     ] {
         assert_eq!(BackendError::from_server(code, detail).kind(), kind, "{code} {detail}");
+    }
+}
+
+#[test]
+fn words_of_the_user_and_of_the_client_are_no_cause() {
+    let key = Cause::Denied { what: Denied::Key, is_in_script: false };
+    for (line, cause) in [
+        (
+            "ERR unknown command 'cad', with args beginning with: 'WRONGTYPE'",
+            Some(Cause::UnknownCommand("cad".into())),
+        ),
+        ("NOPERM User a has no permissions to access the 'ERR READONLY' key", Some(key)),
+        ("ERR something new", None),
+    ] {
+        let (code, detail) = line.split_once(' ').unwrap();
+        let error = BackendError::from_server(code, detail);
+        let error = error.at_address("whitelist:1").with_hint("version is stale");
+        assert_eq!(error.cause(), cause.as_ref(), "{line}");
     }
 }
 
