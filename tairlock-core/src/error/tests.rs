@@ -18,7 +18,7 @@ fn lost(reason: LossReason) -> Error {
 
 fn failed(operation: Operation, kind: BackendErrorKind, text: &str) -> Error {
     let key = (operation != Operation::Connect).then(key);
-    Error::Backend { key, operation, error: BackendError::new(kind, text) }
+    Error::Backend { key, operation, error: BackendError::new(kind, text).with_transport_in(text) }
 }
 
 #[test]

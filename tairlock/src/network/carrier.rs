@@ -4,7 +4,7 @@ use std::task::{Context, Poll};
 
 use tairlock_core::dialect::{Batch, Reply};
 
-use crate::{BackendError, BackendErrorKind};
+use crate::BackendError;
 
 /// A reply for each command of a batch, or the error of the connection.
 pub(super) type Replies = Result<Vec<Reply>, BackendError>;
@@ -24,6 +24,5 @@ pub(super) trait Carrier: Send {
 }
 
 pub(super) fn closed() -> BackendError {
-    let text = "the connection was closed before a reply";
-    BackendError::ambiguous(BackendErrorKind::Unreachable, text)
+    BackendError::closed()
 }

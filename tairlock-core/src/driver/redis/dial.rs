@@ -85,7 +85,7 @@ pub(super) async fn select_database(
 pub(super) fn dial_error(error: &RedisError, client: &Client) -> BackendError {
     let converted = handshake_error(error, client);
     match error.is_timeout() {
-        true => BackendError::new(BackendErrorKind::Timeout, converted.to_string()),
+        true => BackendError::new(BackendErrorKind::Timeout, "").followed_by(&converted),
         false => converted,
     }
 }

@@ -134,12 +134,12 @@ impl HostName {
             self.is_looking_up.load(Ordering::Relaxed) && self.last_route().is_none();
         is_unresolved.then(|| {
             let (address, timeout) = (&self.address, crate::time::rounded(timeout));
-            let text = format!(
-                "{address}: the look-up of the name {} takes longer than {timeout:?}",
-                address.host
-            );
+            let text =
+                format!("the look-up of the name {} takes longer than {timeout:?}", address.host);
             let hint = "check the name servers, or raise `connect_timeout` (`--timeout`)";
-            BackendError::new(BackendErrorKind::Unreachable, text).with_hint(hint)
+            BackendError::new(BackendErrorKind::Unreachable, text)
+                .with_hint(hint)
+                .at_address(&address.to_string())
         })
     }
 

@@ -133,9 +133,10 @@ impl Access {
     ) -> Result<(Client, Option<IpAddr>), BackendError> {
         // A panic would end the attempt without a failure, and so without a pause before the next.
         let panicked = |_| {
-            let text = format!("{announced}: the callback `address_map` panicked");
+            let text = "the callback `address_map` panicked";
             BackendError::new(BackendErrorKind::Unreachable, text)
                 .with_hint("let it map the address of every primary and replica")
+                .at_address(&announced.to_string())
         };
         let (host, port) = match &self.address_map {
             Some(map) => catch_unwind(AssertUnwindSafe(|| map(&announced.host, announced.port)))

@@ -67,8 +67,8 @@ impl SentinelLink {
     fn error(&self, error: &RedisError, sentinel: &Client) -> BackendError {
         if error.is_timeout() {
             let address = address(sentinel.get_connection_info());
-            let text = format!("{address}: the sentinel did not reply within {:?}", self.timeout);
-            return BackendError::new(BackendErrorKind::Unreachable, text).into_connect_timeout();
+            let late = BackendError::no_answer("the sentinel did not reply", self.timeout);
+            return late.at_address(&address).into_connect_timeout();
         }
         let mut explained = self.login.explain(handshake_error(error, sentinel));
         explained.is_refusal |= is_rejected_certificate(error);

@@ -167,8 +167,7 @@ impl NodeListeners {
             }));
         }
         timeout(io, limit, finished(&outcome)).await.unwrap_or_else(|| {
-            let text = format!("{address}: no connection within {:?}", crate::time::rounded(limit));
-            Err(BackendError::new(BackendErrorKind::Unreachable, text))
+            Err(BackendError::no_answer("no connection", limit).at_address(&address.to_string()))
         })
     }
 }
@@ -232,8 +231,9 @@ impl NodeListener {
             Tracking::open(cluster.node(address)?.endpoint(), None, of_connection).await?;
         let mut current = lock(&self.current);
         if current.0 != number {
-            let text = format!("{address}: the listener was disconnected at once");
-            return Err(BackendError::new(BackendErrorKind::Unreachable, text));
+            let text = "the listener was disconnected at once";
+            let error = BackendError::new(BackendErrorKind::Unreachable, text);
+            return Err(error.at_address(&address.to_string()));
         }
         Ok(current.1.insert(tracking).clone())
     }
