@@ -8,6 +8,7 @@ use super::{
     convert::{address, handshake_error, pipeline, reply},
     login::Login,
     sentinel_host::{Opened, SentinelHost},
+    tls::rejection::is_rejected_certificate,
 };
 use crate::{
     BackendError, BackendErrorKind,
@@ -76,37 +77,7 @@ impl SentinelLink {
     }
 }
 
-/// Returns whether either side has rejected the other's certificate. With native-tls, only the
-/// text tells that from a connection that was closed. Other alerts may be those of a proxy whose
-/// sentinel is dead. OpenSSL sends `decrypt_error` for a certificate from a replaced CA.
-fn is_rejected_certificate(error: &RedisError) -> bool {
-    let text = error.to_string().to_ascii_lowercase().replace(' ', "");
-    ["certificate", "unknownca", "decrypterror"].iter().any(|word| text.contains(word))
-}
-
 pub(super) fn send(connection: &mut Connection, batch: &Batch) -> RedisResult<Vec<Reply>> {
     let commands = pipeline(batch).get_packed_pipeline();
     Ok(connection.req_packed_commands(&commands, 0, batch.len())?.into_iter().map(reply).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io;
-
-    use super::*;
-
-    #[test]
-    fn only_an_alert_about_a_certificate_is_a_rejection() {
-        for (text, is_rejection) in [
-            ("received fatal alert: CertificateRequired", true),
-            ("tlsv1 alert unknown ca", true),
-            ("received fatal alert: DecryptError", true),
-            ("tlsv1 alert decrypt error", true),
-            ("received fatal alert: HandshakeFailure", false),
-            ("tlsv1 alert internal error", false),
-        ] {
-            let error = RedisError::from(io::Error::other(text));
-            assert_eq!(is_rejected_certificate(&error), is_rejection, "{text}");
-        }
-    }
 }

@@ -4,6 +4,7 @@
 pub(super) mod certificates;
 #[cfg(feature = "rustls")]
 mod pem;
+pub(super) mod rejection;
 
 #[cfg(feature = "rustls")]
 pub use certificates::parse_certificates;
