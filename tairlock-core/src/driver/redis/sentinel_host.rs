@@ -1,14 +1,15 @@
 //! [`SentinelHost`]: the address of one sentinel, and the opening of connections to it.
 
-use std::{io, net::IpAddr, sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use redis::{Client, Connection, ConnectionAddr, RedisError, RedisResult, Value};
 
 use super::{
     address_of,
-    convert::{connect_error, pipeline, reply, resp2, server_error},
+    convert::{address, handshake_error, pipeline, reply, resp2, server_error},
     host_name::{HostName, literal},
     socket_options::with_socket_options,
+    tls::rejection::is_rejected_certificate,
     with_address,
 };
 use crate::{
@@ -51,31 +52,35 @@ impl SentinelHost {
         client: &Client,
         batch: &Batch,
         timeout: Duration,
-    ) -> RedisResult<Opened> {
-        let open = |client: &Client| self.open_at(client, batch, timeout);
-        let Some(name) = &self.name else { return open(client) };
-        // A failure also tells whether the name has another address.
-        let attempt = || -> Result<Opened, (RedisError, bool)> {
-            let route = name.route_blocking(timeout, self.io.now()).map_err(|error| {
-                // The caller adds the address.
-                let text = error.to_string().replacen(&format!("{}: ", name.address), "", 1);
-                (io::Error::other(text).into(), false)
-            })?;
-            let Some(route) = route else { return open(client).map_err(|error| (error, false)) };
-            let opened = with_address(client, &literal(route.address)).and_then(|it| open(&it));
-            opened.map_err(|error| {
-                let has_other = is_unreachable(&error) && name.on_failed(&route);
-                (error, has_other)
-            })
+    ) -> Result<Opened, BackendError> {
+        let failed = |error| explain(&error, client, timeout);
+        let Some(name) = &self.name else {
+            return self.open_at(client, batch, timeout).map_err(failed);
         };
-        attempt().or_else(|(first, has_other)| {
-            if !has_other {
-                return Err(first);
+        // If the first address fails and the name has another one, that gets one attempt.
+        let mut first = None;
+        let last = loop {
+            let route = match name.route_blocking(timeout, self.io.now()) {
+                Ok(route) => route,
+                Err(error) => break error,
+            };
+            let sentinel = match &route {
+                Some(route) => with_address(client, &literal(route.address)),
+                None => Ok(client.clone()),
+            };
+            let error = match sentinel.and_then(|it| self.open_at(&it, batch, timeout)) {
+                Ok(opened) => return Ok(opened),
+                Err(error) => failed(error),
+            };
+            let has_other = error.kind() == BackendErrorKind::Unreachable
+                && route.is_some_and(|route| name.on_failed(&route));
+            if first.is_some() || !has_other {
+                break error;
             }
-            // A sentinel that has refused the client runs, so it keeps its veto.
-            let has_refused = connect_error(&first, "").is_refusal;
-            attempt().map_err(|(second, _)| if has_refused { first } else { second })
-        })
+            first = Some(error);
+        };
+        // A sentinel that has refused the client runs, so it keeps its veto.
+        Err(first.filter(|first| first.is_refusal).unwrap_or(last))
     }
 
     fn open_at(&self, sentinel: &Client, batch: &Batch, timeout: Duration) -> RedisResult<Opened> {
@@ -101,6 +106,13 @@ impl SentinelHost {
     }
 }
 
-fn is_unreachable(error: &RedisError) -> bool {
-    connect_error(error, "").kind() == BackendErrorKind::Unreachable
+/// Converts the `error` of a new connection to `sentinel`.
+fn explain(error: &RedisError, sentinel: &Client, timeout: Duration) -> BackendError {
+    if error.is_timeout() {
+        let late = BackendError::no_answer("the sentinel did not reply", timeout);
+        return late.at_address(&address(sentinel.get_connection_info())).into_connect_timeout();
+    }
+    let mut converted = handshake_error(error, sentinel);
+    converted.is_refusal |= is_rejected_certificate(error);
+    converted
 }

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use redis::{Client, Connection, ConnectionLike as _, RedisError, RedisResult};
+use redis::{Client, Connection, ConnectionLike as _, RedisResult};
 
 use super::{
-    convert::{address, handshake_error, pipeline, reply},
+    convert::{pipeline, reply},
     login::Login,
     sentinel_host::{Opened, SentinelHost},
-    tls::rejection::is_rejected_certificate,
 };
 use crate::{
     BackendError, BackendErrorKind,
@@ -57,23 +56,9 @@ impl SentinelLink {
                     self.login.on_accepted();
                     return Ok((opened, sentinel));
                 }
-                Err(error) => {
-                    self.login.on_failed(self.error(&error, &sentinel), issued.as_ref())?
-                }
+                Err(error) => self.login.on_failed(self.login.explain(error), issued.as_ref())?,
             }
         }
-    }
-
-    /// Explains the `error` of a new connection to `sentinel`.
-    fn error(&self, error: &RedisError, sentinel: &Client) -> BackendError {
-        if error.is_timeout() {
-            let address = address(sentinel.get_connection_info());
-            let late = BackendError::no_answer("the sentinel did not reply", self.timeout);
-            return late.at_address(&address).into_connect_timeout();
-        }
-        let mut explained = self.login.explain(handshake_error(error, sentinel));
-        explained.is_refusal |= is_rejected_certificate(error);
-        explained
     }
 }
 
