@@ -36,6 +36,34 @@ fn commands_in_dialects(file: &File) -> Vec<String> {
     found.map(|(line, text)| format!("{line}: command {text:?} outside dialect/")).collect()
 }
 
+/// A decision reads an error's kind or cause. Its text may have gained an address or a remedy.
+fn errors_are_not_searched(file: &File) -> Vec<String> {
+    // These read the errors of other libraries, which offer nothing but their words.
+    const FOREIGN: [&str; 5] = [
+        "tairlock-core/src/driver/redis/convert/mod.rs",
+        "tairlock-core/src/driver/redis/refusal.rs",
+        "tairlock-core/src/driver/redis/tls/rejection.rs",
+        "tairlock-core/src/driver/redis/url.rs",
+        "tairlock-core/src/value/loss.rs",
+    ];
+    if FOREIGN.contains(&&*file.path) || file.path.contains("tests") {
+        return Vec::new();
+    }
+    let code = code_only(&without_tests(&file.text));
+    let texts = ["error.to_string()", ".reason()", ".reason"];
+    let bound = code.lines().filter(|line| texts.iter().any(|text| line.contains(text)));
+    let bound = bound.filter_map(|line| line.trim().strip_prefix("let ")?.split_once(" = "));
+    let texts: Vec<_> = bound.map(|(name, _)| name).chain(texts).collect();
+    let searches = ["contains", "starts_with", "ends_with", "strip_prefix", "split_once", "find"];
+    at_lines(&code, |line| {
+        let is_searched = |text| searches.iter().any(|it| line.contains(&format!("{text}.{it}(")));
+        texts
+            .iter()
+            .any(is_searched)
+            .then(|| "searches an error's text, and not its `Cause`".into())
+    })
+}
+
 /// Drivers read the clock of the client, which a test can move. Connections to real servers read the clock of the process.
 fn drivers_read_the_clients_clock(file: &File) -> Vec<String> {
     let inside = ["tairlock/src/", "tairlock-sync/src/"];
@@ -142,6 +170,7 @@ fn published_crates_are_tidy() {
     for rule in [
         core_is_not_async as Rule,
         commands_in_dialects,
+        errors_are_not_searched,
         drivers_read_the_clients_clock,
         core_driver_asks_io_for_the_time,
         subscriber_is_contained,
@@ -199,6 +228,10 @@ fn each_rule_can_fail() {
     assert!(breaks(commands_in_dialects, client, "cmd(b\"EVALSHA\")"));
     assert!(!breaks(commands_in_dialects, client, "// \"SET\"\n\"Set\" SET \"SETTLE\""));
     assert!(!breaks(commands_in_dialects, "tairlock-core/src/dialect/mod.rs", "\"SET\""));
+
+    for bad in ["error.to_string().contains(x)", "let text = it.reason();\ntext.starts_with(x)"] {
+        assert!(breaks(errors_are_not_searched, core, bad), "{bad}");
+    }
 
     let reads_the_clock = "let now = time::now();";
     assert!(breaks(drivers_read_the_clients_clock, client, reads_the_clock));
