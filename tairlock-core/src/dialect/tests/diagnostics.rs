@@ -3,11 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::doctor::{Diagnosis, Examination, Facts, Role, Severity};
-
-fn facts(replies: &[(&str, Reply)]) -> Facts {
-    diagnosis(replies).facts
-}
+use crate::doctor::{Diagnosis, Examination, Role, Severity};
 
 /// Returns the diagnosis of a server that replies as in `replies` to commands with these words, and with nil to all others.
 fn diagnosis(replies: &[(&str, Reply)]) -> Diagnosis {
@@ -22,7 +18,10 @@ fn diagnosis(replies: &[(&str, Reply)]) -> Diagnosis {
 #[test]
 fn clock_is_compared_with_the_middle_of_the_round_trip() {
     for time in [word("7", &[bytes("900")]), Reply::Array(vec![Reply::Int(7), Reply::Int(900)])] {
-        assert_eq!(facts(&[("TIME", time)]).clock, Some((2_000_600, Duration::from_micros(300))));
+        assert_eq!(
+            diagnosis(&[("TIME", time)]).clock,
+            Some((2_000_600, Duration::from_micros(300)))
+        );
     }
 }
 
@@ -30,8 +29,8 @@ fn clock_is_compared_with_the_middle_of_the_round_trip() {
 fn info_has_the_role_the_health_of_writes_and_the_cluster() {
     let of = |info| {
         let cluster = ("CLUSTER INFO", bytes("cluster_state:ok\r\n"));
-        let facts = facts(&[("INFO", bytes(info)), cluster]);
-        (facts.role, facts.writes_well, facts.cluster)
+        let facts = diagnosis(&[("INFO", bytes(info)), cluster]);
+        (facts.role, facts.writes_well, facts.cluster_state)
     };
     assert_eq!(of("role:master\r\ncluster_enabled:0\r\n"), (Some(Role::Primary), Some(true), None));
     let failing = "rdb_last_bgsave_status:err\r\ncluster_enabled:1\r\n";
@@ -45,13 +44,13 @@ fn scripts_that_are_denied_count_on_redis_but_not_on_valkey() {
     let replies: Vec<_> = diagnostic_batch(&key()).iter().map(reply).collect();
     for (commands, expected) in [(CommandSet::Redis, &["EVAL"][..]), (CommandSet::Valkey, &[])] {
         let found = parse_diagnostics(&replies, &Capabilities::of(commands), 0, Duration::ZERO);
-        assert_eq!(found.facts.denied, expected);
+        assert_eq!(found.denied, expected);
     }
 }
 
 #[test]
 fn role_of_a_replica_is_ignored_where_a_proxy_splits_reads_from_writes() {
-    let role = |info| facts(&[("INFO", bytes(info)), ("SET k - PX 10000", Reply::Ok)]).role;
+    let role = |info| diagnosis(&[("INFO", bytes(info)), ("SET k - PX 10000", Reply::Ok)]).role;
     assert_eq!([role("role:slave\r\n"), role("role:master\r\n")], [None, Some(Role::Primary)]);
 }
 
@@ -84,7 +83,7 @@ fn replica_with_two_channels_counts_once() {
     {
         let info = format!("role:master\r\nmaster_replid:a\r\n{}\r\n", lines.join("\r\n"));
         let found = diagnosis(&[("INFO", bytes(&info))]);
-        assert_eq!(found.facts.replicas.len(), count, "{lines:?}");
+        assert_eq!(found.replicas.len(), count, "{lines:?}");
         let report = Examination::of_server("a:6379", found, None).report.to_string();
         assert!(report.contains(&format!("of the primary's {count} replicas")), "{report}");
     }
@@ -108,7 +107,7 @@ fn node_of_a_cluster_is_told_from_a_proxy_that_poses_as_one() {
 
 #[test]
 fn settings_are_read_by_their_names() {
-    let facts = facts(&[
+    let facts = diagnosis(&[
         ("CONFIG GET maxmemory", word("maxmemory", &[bytes("100")])),
         ("CONFIG GET aof-use-rdb-preamble", word("aof-use-rdb-preamble", &[bytes("yes")])),
     ]);
@@ -120,7 +119,7 @@ fn settings_are_read_by_their_names() {
 
 #[test]
 fn server_without_ids_of_clients_cannot_track() {
-    let tracks = |reply| facts(&[("CLIENT ID", reply)]).tracks;
+    let tracks = |reply| diagnosis(&[("CLIENT ID", reply)]).tracks;
     assert_eq!((tracks(Reply::Int(4)), tracks(error("NOPERM no"))), (None, Some(false)));
 }
 
@@ -135,11 +134,11 @@ fn listing_reads_256_bytes_of_a_value_and_reports_a_refusal() {
 #[test]
 fn time_of_envoy_and_malformed_replies_are_no_facts() {
     for micros in [bytes("7000900"), Reply::Nil] {
-        assert_eq!(facts(&[("TIME", word("7", &[micros]))]).clock, None);
+        assert_eq!(diagnosis(&[("TIME", word("7", &[micros]))]).clock, None);
     }
     let too_few = [word("7", &[bytes("900")])];
     let found = parse_diagnostics(&too_few, &Capabilities::default(), 0, Duration::ZERO);
-    assert_eq!(found.facts, Facts::default());
+    assert_eq!(format!("{found:?}"), format!("{:?}", Diagnosis::default()));
 }
 
 #[test]
@@ -176,7 +175,7 @@ fn notice_on_connections_ends_with_the_keepalive_that_it_advises() {
 #[test]
 fn lag_of_zero_switches_the_minimum_of_replicas_off() {
     for (lag, minimum) in [("10", 2), ("0", 0)] {
-        let found = facts(&[
+        let found = diagnosis(&[
             ("CONFIG GET min-replicas-to-write", word("name", &[bytes("2")])),
             ("CONFIG GET min-replicas-max-lag", word("name", &[bytes(lag)])),
         ]);
@@ -197,7 +196,7 @@ fn replica_that_loads_a_copy_may_have_an_append_only_file() {
         [("loading:0", Some(false)), ("loading:1", None), ("master_sync_in_progress:1", None)]
     {
         let info = bytes(&format!("aof_enabled:0\r\n{state}\r\n"));
-        assert_eq!(visit("INFO", &info).unwrap().facts.append_only, expected, "{state}");
+        assert_eq!(visit("INFO", &info).unwrap().append_only, expected, "{state}");
     }
 }
 
