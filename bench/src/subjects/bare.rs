@@ -30,7 +30,8 @@ pub(super) fn open(url: &str, nodelay: bool) -> Result<redis::Client> {
 }
 
 pub(super) async fn connect(url: &str) -> Result<MultiplexedConnection> {
-    let config = AsyncConnectionConfig::new().set_response_timeout(None);
+    let config =
+        AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
     Ok(open(url, true)?.get_multiplexed_async_connection_with_config(&config).await?)
 }
 
