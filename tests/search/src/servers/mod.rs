@@ -77,6 +77,8 @@ pub struct Servers {
     pub is_traced: bool,
     /// The time after which the next background task of a client begins, as on a starved machine.
     pub task_delay: Option<Duration>,
+    /// The number of `WAIT`s so far.
+    pub waits: usize,
     seed: u64,
 }
 

@@ -143,6 +143,7 @@ fn evaluate(socket: usize, words: &[Bytes]) -> Resp {
 ///
 /// The manual requires of a proxy that neither a pending one nor the first one after a write reaches another server.
 async fn wait(socket: usize, node: usize, awaited: u64, words: &[Bytes]) -> Resp {
+    with(|it| it.waits += 1);
     if with(|it| it.sockets[socket].unawaited_on.take()).is_some_and(|it| it != node) {
         with(|it| it.sockets[socket].is_open = false);
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::{join, join_all};
 use tairlock::{Client, Confirm, Error};
 use tairlock_offline::world::{simulate, sleep, spawn, timeout};
 
@@ -103,5 +103,35 @@ fn request_is_not_sent_after_its_caller_has_timed_out() {
         _ = lock.acquire().await.unwrap().release().await.unwrap();
         sleep(ms(5_000)).await;
         assert!(client.inspect("job").await.unwrap().is_none());
+    });
+}
+
+/// Takes a lock after each of the `delays`. Returns the `WAIT`s until 100 ms later, and the number of grants by then.
+async fn acquire_after(client: &Client, delays: impl Iterator<Item = Duration>) -> (usize, usize) {
+    with(|it| it.waits = 0);
+    let calls = delays.enumerate().map(|(number, delay)| async move {
+        sleep(delay).await;
+        let guard = timeout(ms(100), client.lock(number.to_string()).acquire()).await?;
+        guard.unwrap().release().await.ok()
+    });
+    let granted = join_all(calls).await.into_iter().flatten().count();
+    (with(|it| it.waits), granted)
+}
+
+#[test]
+fn confirmed_calls_join_a_task_that_is_about_to_start_and_pass_a_late_one() {
+    simulate(0, async {
+        Servers::start(0, 1, 1);
+        let client = Setup::URL_ALONE.connect(0).await;
+        let every = |micros| (0..WRITES).map(move |it| Duration::from_micros(micros) * it);
+        // These open all connections of the pool.
+        for _ in 0..3 {
+            acquire_after(&client, every(200)).await;
+        }
+        with(|it| it.task_delay = Some(Duration::from_micros(500)));
+        assert_eq!(acquire_after(&client, every(10)).await, (1, WRITES as usize));
+        with(|it| it.task_delay = Some(ms(3_000)));
+        let (_, granted) = acquire_after(&client, every(10_000).take(2)).await;
+        assert_eq!(granted, 1, "only the first call waits for that task");
     });
 }

@@ -36,8 +36,8 @@ pub(super) async fn drive(
         if group.keeps_waiting()
             && connection.prepare(|_| false, connection.now(), limit).await.is_ok()
         {
-            let (queued, _) =
-                lock(&pool.state).queue.take_group(jobs[0].work.kind(), connection.now());
+            let mut queued = Vec::new();
+            lock(&pool.state).queue.fill_group(&mut queued, jobs[0].work.kind(), connection.now());
             for (job, at) in queued.into_iter().zip(&mut places) {
                 let Work::Op(Op::Confirmed(op), ask) = &job.work else { continue };
                 match group.join(at, op, *ask) {

@@ -186,10 +186,16 @@ impl JobQueue {
         std::mem::take(&mut self.jobs)
     }
 
-    /// Takes the jobs of `kind` that are ready, as many as share a pipeline. Returns them with the keys that are in use until
-    /// [`JobQueue::release`].
-    pub(super) fn take_group(&mut self, kind: Kind, now: Timestamp) -> (Vec<Job>, Vec<Key>) {
-        let (mut group, mut keys) = (Vec::new(), 0);
+    /// Moves the jobs of `kind` that are ready into `group`, until it fills a pipeline. Returns their keys, which are in use
+    /// until [`JobQueue::release`].
+    pub(super) fn fill_group(
+        &mut self,
+        group: &mut Vec<Job>,
+        kind: Kind,
+        now: Timestamp,
+    ) -> Vec<Key> {
+        let earlier = group.len();
+        let mut keys: usize = group.iter().map(|job| job.work.key_count()).sum();
         for job in self.take_all() {
             let is_due = job.work.kind() == kind && self.is_ready(&job);
             keys += if is_due { job.work.key_count() } else { 0 };
@@ -200,10 +206,11 @@ impl JobQueue {
                 self.jobs.push_back(job);
             }
         }
-        let Some(in_use) = &mut self.keys_in_use else { return (group, Vec::new()) };
-        let keys: Vec<Key> = group.iter().filter_map(|job| job.work.key().cloned()).collect();
+        let Some(in_use) = &mut self.keys_in_use else { return Vec::new() };
+        let keys: Vec<Key> =
+            group[earlier..].iter().filter_map(|job| job.work.key().cloned()).collect();
         in_use.extend(keys.iter().cloned());
-        (group, keys)
+        keys
     }
 
     pub(super) fn release(&mut self, keys: &[Key]) {
@@ -229,12 +236,12 @@ mod tests {
     fn job_waits_for_the_one_ahead_with_its_key() {
         let (mut queue, now) = (JobQueue::new(true), Timestamp::default());
         queue.push(job(inspect("a")));
-        let (_, first) = queue.take_group(Kind::Op, now);
+        let first = queue.fill_group(&mut Vec::new(), Kind::Op, now);
         ["a", "b"].into_iter().for_each(|key| queue.push(job(inspect(key))));
-        assert_eq!(queue.take_group(Kind::Op, now).1[0].as_bytes(), b"b");
+        assert_eq!(queue.fill_group(&mut Vec::new(), Kind::Op, now)[0].as_bytes(), b"b");
         assert_eq!(queue.ready(&[]).count(), 0);
         queue.release(&first);
-        assert_eq!(queue.take_group(Kind::Op, now).1, first);
+        assert_eq!(queue.fill_group(&mut Vec::new(), Kind::Op, now), first);
     }
 
     #[test]
@@ -245,7 +252,10 @@ mod tests {
         }
         for (size, count) in [(MAX_KEYS, 1), (MAX_KEYS, 2), (1, 1), (1, 2)] {
             let first = queue.ready(&[]).next().unwrap().work.kind();
-            let (group, _) = queue.take_group(first, now);
+            let mut group = Vec::new();
+            queue.fill_group(&mut group, first, now);
+            // A full group takes no further job.
+            queue.fill_group(&mut group, first, now);
             let kind = Kind::Confirmed(Confirm::replicas(count), Duration::ZERO);
             assert!(group.len() == size && group.iter().all(|job| job.work.kind() == kind));
         }
