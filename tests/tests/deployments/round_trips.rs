@@ -1,4 +1,4 @@
-//! The sequential round trips of each operation, which a proxy counts.
+//! The sequential round trips of each operation and its waits for replicas, which a proxy counts.
 
 use std::{collections::BTreeSet, slice, thread, time::Duration};
 
@@ -16,29 +16,31 @@ use tairlock_tests::{
 
 use crate::{for_either_driver, push, take};
 
-for_either_driver!(hand_over_takes_two_round_trips_and_one_for_replicas);
+for_either_driver!(
+    hand_over_takes_two_round_trips_and_one_for_replicas,
+    free_locks_share_one_wait_for_each_shard,
+    locks_behind_a_busy_one_share_one_wait,
+);
 
 /// The calls of which the cheapest counts. Others also open connections, load scripts or renew.
 const CALLS: usize = 12;
 
 const PERMIT: Part = Part::Permits { of: 1, count: 1 };
 
-/// The name of an operation, its round trips without and with replicas, and its call on a new key.
-type Row = (&'static str, [usize; 2], fn(&dyn TestClient, &str));
+/// The name of an operation, its round trips without and with replicas, its `WAIT`s with replicas,
+/// and its call on a new key.
+type Row = (&'static str, [usize; 3], fn(&dyn TestClient, &str));
 
 const OPERATIONS: [Row; 13] = [
-    ("lock", [2, 2], |client, key| hold(client, &lock(key))),
-    ("lock without a wait", [2, 3], |client, key| hold(client, &lock(key).wait(0))),
-    ("fenced lock", [2, 2], |client, key| hold(client, &lock(key).fenced())),
-    ("permit", [2, 2], |client, key| hold(client, &lock(key).part(PERMIT))),
-    ("reader", [2, 2], |client, key| hold(client, &lock(key).part(Part::Read))),
-    ("writer", [2, 2], |client, key| hold(client, &lock(key).part(Part::Write))),
-    ("three locks", [2, 2], |client, key| {
-        let all = [1, 2, 3].map(|nth| lock(&format!("{key}:{nth}")));
-        client.acquire_all(&all).expect("free locks").release().expect("a release");
-    }),
-    ("update", [2, 2], update),
-    ("update of two values", [2, 2], |client, key| {
+    ("lock", [2, 2, 1], |client, key| hold(client, &lock(key))),
+    ("lock without a wait", [2, 3, 1], |client, key| hold(client, &lock(key).wait(0))),
+    ("fenced lock", [2, 2, 1], |client, key| hold(client, &lock(key).fenced())),
+    ("permit", [2, 2, 1], |client, key| hold(client, &lock(key).part(PERMIT))),
+    ("reader", [2, 2, 1], |client, key| hold(client, &lock(key).part(Part::Read))),
+    ("writer", [2, 2, 1], |client, key| hold(client, &lock(key).part(Part::Write))),
+    ("three locks", [2, 2, 1], |client, key| hold_all(client, &locks(key, 3))),
+    ("update", [2, 2, 1], update),
+    ("update of two values", [2, 2, 1], |client, key| {
         let all = [1, 2].map(|nth| ValueOptions::new(format!("{key}:{nth}")));
         let updated = client.update_values(&all, None, &mut |values| {
             values.fill(Some(Vec::new()));
@@ -46,10 +48,12 @@ const OPERATIONS: [Row; 13] = [
         });
         updated.expect("an update");
     }),
-    ("fenced write", [1, 1], |client, key| client.fenced_set(key.as_bytes(), b"", 1).expect("set")),
-    ("first run", [5, 5], |client, key| once(client, key, || ())),
-    ("replay", [1, 1], |client, _| once(client, "replayed", || ())),
-    ("first run with an update", [7, 7], |client, key| {
+    ("fenced write", [1, 1, 1], |client, key| {
+        client.fenced_set(key.as_bytes(), b"", 1).expect("set")
+    }),
+    ("first run", [5, 5, 3], |client, key| once(client, key, || ())),
+    ("replay", [1, 1, 0], |client, _| once(client, "replayed", || ())),
+    ("first run with an update", [7, 7, 4], |client, key| {
         // The body of an async run cannot call this blocking interface on its own thread.
         once(client, key, || {
             thread::scope(|it| _ = it.spawn(|| update(client, &format!("{key}:v"))))
@@ -63,6 +67,18 @@ fn lock(key: &str) -> LockOptions {
 
 fn hold(client: &dyn TestClient, lock: &LockOptions) {
     assert!(take(client, lock).release().expect("a release").was_held());
+}
+
+fn locks(key: &str, count: usize) -> Vec<LockOptions> {
+    (0..count).map(|nth| lock(&format!("{key}:{nth}"))).collect()
+}
+
+fn hold_all(client: &dyn TestClient, all: &[LockOptions]) {
+    client.acquire_all(all).expect("the locks").release().expect("a release");
+}
+
+fn waits(proxies: &[Proxy]) -> usize {
+    proxies.iter().map(|proxy| proxy.count("WAIT")).sum()
 }
 
 fn update(client: &dyn TestClient, key: &str) {
@@ -94,12 +110,14 @@ fn assert_counts(proxies: &[Proxy], config: &Config, has_replicas: bool) {
             let counts = (0..CALLS).map(|nth| {
                 proxies.iter().for_each(Proxy::clear);
                 call(&*client, &format!("{{slot}}:{case:?}:{name}:{nth}"));
-                proxies.iter().map(Proxy::round_trips).sum::<usize>()
+                (proxies.iter().map(Proxy::round_trips).sum::<usize>(), waits(proxies))
             });
             (name, counts.min().expect("a call"))
         });
-        let column = usize::from(has_replicas);
-        assert_eq!(counted, OPERATIONS.map(|(name, counts, _)| (name, counts[column])), "{case:?}");
+        let expected = OPERATIONS.map(|(name, [alone, replicated, waits], _)| {
+            (name, if has_replicas { (replicated, waits) } else { (alone, 0) })
+        });
+        assert_eq!(counted, expected, "{case:?}");
     }
 }
 
@@ -172,4 +190,61 @@ fn hand_over_takes_two_round_trips_and_one_for_replicas(driver: &dyn Driver) {
             assert!(counts.contains(&expected), "{confirm:?} {lock:?}: {counts:?}");
         }
     }
+}
+
+fn free_locks_share_one_wait_for_each_shard(driver: &dyn Driver) {
+    let cluster = Cluster::proxied(Server::redis7).expect("a cluster");
+    let client = crate::patient(driver, Endpoint::Cluster(cluster.urls()));
+    let counts = (0..CALLS).map(|nth| {
+        cluster.proxies().iter().for_each(Proxy::clear);
+        hold_all(&*client, &locks(&nth.to_string(), 100));
+        waits(cluster.proxies())
+    });
+    assert_eq!(counts.min(), Some(3));
+}
+
+/// A call that had found its 100 locks busy took them one by one, with a `WAIT` each.
+fn locks_behind_a_busy_one_share_one_wait(driver: &dyn Driver) {
+    let servers = Replicated::start(Server::redis7, 1).expect("servers");
+    let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
+    let holder = crate::patient(driver, Endpoint::Url(servers.primary().url()));
+    let waiter = crate::patient(driver, Endpoint::Url(proxy.url()));
+    let counts = (0..CALLS).map(|nth| {
+        let all = locks(&nth.to_string(), 100);
+        let guards = holder.acquire_all(&all).expect("free locks");
+        thread::scope(|scope| {
+            scope.spawn(|| hold_all(&*waiter, &all));
+            wait_until("a waiter", || holder.waiters(&all[0].key).expect("a count") == 1);
+            proxy.clear();
+            guards.release().expect("a release");
+        });
+        proxy.count("WAIT")
+    });
+    // One is for the lock that it has waited for.
+    assert_eq!(counts.min(), Some(2));
+}
+
+#[::tokio::test(crate = "::tokio")]
+async fn tasks_that_are_ready_together_share_one_wait() {
+    let servers = Replicated::start(Server::redis7, 1).expect("servers");
+    let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
+    let builder = tairlock::Client::builder().response_timeout(Duration::from_secs(10));
+    let client = builder.url(proxy.url()).build().await.expect("a client");
+    let mut counts = Vec::new();
+    for nth in 0..CALLS {
+        proxy.clear();
+        let tasks = ["a", "b"].map(|key| {
+            let lock = client.lock(format!("{key}:{nth}"));
+            ::tokio::spawn(async move {
+                // The task computes for so long that the other one's request could be sent meanwhile.
+                thread::sleep(Duration::from_millis(20));
+                lock.acquire().await.expect("a free lock").release().await
+            })
+        });
+        for task in tasks {
+            _ = task.await.expect("a task").expect("a release");
+        }
+        counts.push(proxy.count("WAIT"));
+    }
+    assert!(counts.contains(&1), "{counts:?}");
 }

@@ -69,13 +69,16 @@ impl Together {
         let count = self.ids.len();
         let replies =
             if count > 1 { Response::split_batch(reply, count) } else { Vec::from([reply]) };
-        let mut are_granted = Vec::with_capacity(count);
+        let mut granted = 0;
+        let mut has_failed = false;
         for ((acquire, id), reply) in acquires.into_iter().zip(self.ids).zip(replies) {
             let mut acquire = acquire.lock().unwrap_or_else(PoisonError::into_inner);
+            acquire.is_behind_failed = has_failed;
             acquire.handle(Event::Reply(id, reply), now);
-            are_granted.push(acquire.is_granted());
+            has_failed |= !acquire.is_granted();
+            granted += usize::from(!has_failed);
         }
-        are_granted.into_iter().take_while(|is_granted| *is_granted).count()
+        granted
     }
 }
 
