@@ -5,6 +5,7 @@
 //! curl -X POST 127.0.0.1:3000/orders/7/edit & curl -X POST 127.0.0.1:3000/orders/7/ship
 //! ```
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
+#![allow(clippy::disallowed_methods, reason = "a sleep stands for the work")]
 
 use std::{env, time::Duration};
 
