@@ -4,7 +4,7 @@
 //! lets a macro warn only through a lint, so each warning is the use of a deprecated item.
 //! `#[allow(deprecated)]` on the function silences it.
 
-mod double_braces;
+mod constant_text;
 mod early_return;
 mod rewritten;
 mod span_record;
@@ -23,7 +23,7 @@ use crate::syntax::{
     validate::Errors,
 };
 
-/// The statements that make the compiler warn about one function.
+/// The statements that make the compiler warn about one function, or refuse its types.
 #[derive(Default)]
 pub(crate) struct Warnings(TokenStream);
 
@@ -40,7 +40,7 @@ impl Warnings {
             let above = &attributes[..at];
             warnings.lock_below_update(attribute, above);
             for key in attribute.keys().into_iter().chain(attribute.get("fingerprint")) {
-                double_braces::check(key, attribute.get("using"), &arguments, errors);
+                constant_text::check(key, attribute.get("using"), &arguments, errors);
             }
             for key in attribute.keys() {
                 warnings.same_key(key, attribute, above);
@@ -139,7 +139,7 @@ impl Warnings {
         }
     }
 
-    /// Warns about a function whose result `#[Object]` has wrapped.
+    /// Refuses a function whose result `#[Object]` has wrapped.
     fn wrapped_result(&mut self, Function { sig, .. }: &Function, attribute: &Attribute) {
         if attribute.name == RUN_ONCE
             && let Some(written) = rewritten::wrapped_by_graphql(&sig.output)
@@ -150,9 +150,10 @@ impl Warnings {
             // Only the compiler sees through an alias. It prefers the inherent function, if that applies.
             self.0.extend(quote_spanned!(Span::mixed_site()=> {
                 struct __Returned<T>(T);
+                #[diagnostic::on_unimplemented(message = #message, label = "returns an alias of `Result`")]
+                trait __Unwrapped {}
                 impl<T, E> __Returned<::core::result::Result<T, E>> {
-                    #[deprecated = #message]
-                    const fn error_stored_as_success() {}
+                    const fn error_stored_as_success() where T: __Unwrapped {}
                 }
                 trait __Data {
                     fn error_stored_as_success() {}

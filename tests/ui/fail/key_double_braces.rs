@@ -24,4 +24,10 @@ impl Bank {
     async fn shared_region(&self) -> Done { Ok(()) }
 }
 
+#[run_once(key = "welcome:#user.0", keep = "24h", on_error = retry)]
+async fn spring_expression(user: (u64, u64)) -> Done { Ok(()) }
+
+#[distributed_lock(key = "order#id:{id}#ids")]
+async fn constant_beside_its_value(id: u64) -> Done { Ok(()) }
+
 fn main() {}

@@ -1,4 +1,4 @@
-//! The search for `{{user}}` in a template, which is constant text although `user` is an argument.
+//! The search for `{{user}}` and `#user` in a template, which are constant text although `user` is an argument.
 
 use proc_macro2::Ident;
 use quote::ToTokens;
@@ -10,7 +10,8 @@ use crate::syntax::{
     validate::Errors,
 };
 
-/// Reports each of the `arguments` that `key` has in double braces. `using` is that option's value.
+/// Reports each of the `arguments` that `key` has in double braces, or as a Spring expression.
+/// `using` is that option's value.
 pub(super) fn check(key: &Expr, using: Option<&Expr>, arguments: &[Ident], errors: &mut Errors) {
     let Ok(template) = Key::new(key.clone()) else { return };
     let Key::Template(parts) = &template else { return };
@@ -28,6 +29,13 @@ pub(super) fn check(key: &Expr, using: Option<&Expr>, arguments: &[Ident], error
                 errors.at(*span, message(tag, name));
             }
         }
+        for rest in text.split('#').skip(1) {
+            let name = rest.split(|it: char| it != '_' && !it.is_alphanumeric()).next();
+            let argument = arguments.iter().find(|it| name.is_some_and(|name| it.unraw() == name));
+            if let Some(argument) = argument.filter(|it| !mentions(other_uses.clone(), it)) {
+                errors.at(*span, spring_message(&argument.unraw().to_string()));
+            }
+        }
     }
 }
 
@@ -41,5 +49,12 @@ fn message(tag: &str, argument: &str) -> String {
         "`{{{placeholder}}}` is the constant text `{placeholder}`, whatever `{argument}` is: write \
          `{{{{{placeholder}}}}}` to make its value the hash tag, or `{placeholder}` for no hash tag; \
          if you mean the constant text, {for_constant}"
+    )
+}
+
+fn spring_message(argument: &str) -> String {
+    format!(
+        "`#{argument}` is constant text, whatever `{argument}` is: write `{{{argument}}}` or \
+         `{{{argument}.field}}` to insert a value; if you mean the constant text, rename the argument"
     )
 }
