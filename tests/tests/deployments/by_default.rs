@@ -323,6 +323,22 @@ fn user_without_the_key_of_the_record_keeps_it_in_memory() {
     assert_eq!(remembered(servers.primary()), None);
 }
 
+/// The pause began anew at each read of a record that another user had stored.
+#[test]
+fn user_who_may_only_read_the_record_ends_a_pause_in_memory() {
+    let servers = servers(1);
+    let confirm = Confirm::degrading_after(1, Duration::from_secs(3));
+    let lock = LockOptions::new("k").confirm(confirm);
+    let is_granted = |by: &dyn TestClient| by.acquire(&lock).is_ok_and(|it| it.release().is_ok());
+    let other = client(&BlockingDriver, servers.primary().url());
+    wait_until("the other user has stored the record", || is_granted(&*other));
+    drop(other);
+    let client = client(&BlockingDriver, as_user(servers.primary(), "~* +@all -hset"));
+    servers.link(0).cut();
+    assert!(!is_granted(&*client));
+    wait_until("the pause has ended", || is_granted(&*client));
+}
+
 #[test]
 fn user_without_wait_is_refused_only_beside_a_replica() {
     let servers = servers(1);

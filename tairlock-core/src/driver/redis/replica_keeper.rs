@@ -12,6 +12,7 @@ use crate::{
     driver::{
         backend::{Call, Connection},
         io::BoxFuture,
+        lock,
     },
     error::shortfall::Shortfall,
     op::{Op, Response, WAIT_OVERRUN},
@@ -108,17 +109,24 @@ impl<'a> ReplicaKeeper<'a> {
         };
         let mut fallen = proposal.fallen.filter(|_| check.is_ok());
         let next = fallen.as_ref().unwrap_or(&proposal.record);
+        let mut denied = None;
         if let Some(stored) = stored.filter(|_| ReplicaSet::must_store(&look, next)) {
             let batch = vec![place.replace(&stored, next)];
             let replies = connection.send_batch(batch, self.endpoint.timeouts().response).await?;
-            // Another client may have heard from the replica meanwhile.
-            if matches!(StoredRecord::parse(replies.first()), Ok(Some(it)) if it.has_replaced(&stored))
-            {
-                fallen = None;
+            match StoredRecord::parse(replies.first()) {
+                // Another client may have heard from the replica meanwhile.
+                Ok(Some(it)) if it.has_replaced(&stored) => fallen = None,
+                Ok(None) => denied = Some(stored),
+                _ => {}
             }
         }
         let before = self.set().remembered();
         self.set().adopt(look, fallen.unwrap_or(proposal.record), check);
+        // Otherwise each look finds the record without the absence, the period begins anew, and
+        // the pause never ends.
+        if denied.is_some() {
+            *lock(&self.shared.outdated) = denied;
+        }
         let needed = self.set().needed();
         let replicas = &self.endpoint.replicas;
         // The first update of a new process is held back too, while others have a period running.
@@ -226,10 +234,13 @@ impl<'a> ReplicaKeeper<'a> {
     ) -> Result<(Look, Option<StoredRecord>), Inconclusive> {
         let (stored, listing) = replies.split_last().ok_or(Inconclusive)?;
         let stored = StoredRecord::parse(Some(stored))?;
+        let is_current = |it: &&StoredRecord| {
+            lock(&self.shared.outdated).as_ref().is_none_or(|outdated| it.has_replaced(outdated))
+        };
         let look = Look {
             at,
             listing: self.endpoint.replicas.parse_listing(listing)?,
-            stored: stored.as_ref().and_then(|it| it.record.clone()),
+            stored: stored.as_ref().filter(is_current).and_then(|it| it.record.clone()),
             has_witness: self.endpoint.replicas.has_witness(),
             was_alone: self.endpoint.replicas.solitude().was_alone(),
             ..Look::default()

@@ -48,7 +48,7 @@ pub struct Look {
     pub at: Timestamp,
     /// `None` if the server hides its replicas.
     pub listing: Option<Listing>,
-    /// `None` if there is no record, or the user may not read it.
+    /// `None` if there is no record, or the user may not read it, or has failed to replace it.
     pub stored: Option<Record>,
     /// The acknowledgements of the wait before it, if they are evidence.
     pub acked: Option<u32>,
