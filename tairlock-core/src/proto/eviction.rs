@@ -96,7 +96,9 @@ impl Eviction {
         if evicted > 0 && evicted != before {
             // The server does not tell the time. While it evicts, the latest possible one counts.
             // After its repair the earliest does, so that new and idle clients work at once.
-            let at = if can_evict { Some(now) } else { self.report.and(self.asked_at) };
+            // Between two reports without eviction, only a failover changes the count.
+            let earliest = self.report.filter(|it| it.can_evict()).and(self.asked_at);
+            let at = if can_evict { Some(now) } else { earliest };
             self.evicted_at = self.evicted_at.max(at);
         }
         self.report = report;
@@ -185,6 +187,15 @@ mod tests {
             tell(&mut eviction, Victims::All, 0, 0);
             tell(&mut eviction, Victims::None, 7, repaired_at);
             assert_eq!(refusals(&eviction, repaired_at), [is_recent, false, false]);
+        }
+    }
+
+    #[test]
+    fn failover_between_repaired_servers_refuses_nothing() {
+        let mut eviction = Eviction::default();
+        for (evicted, millis) in [(1, 0), (0, 1_000), (1, 2_000), (7, 3_000)] {
+            tell(&mut eviction, Victims::None, evicted, millis);
+            assert_eq!(refusals(&eviction, millis), [false, false, false], "{millis}");
         }
     }
 
