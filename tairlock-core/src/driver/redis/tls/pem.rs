@@ -16,7 +16,8 @@ fn sections(input: &[u8]) -> Result<Vec<Pem>, Flaw> {
     let text = String::from_utf8_lossy(input);
     // The parser would take an empty line for the end of headers, and read what is commented out.
     let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim());
-    let text: String = lines.filter(|line| !line.starts_with('#')).collect();
+    let text: String =
+        lines.filter(|line| line.starts_with("-----") || !line.contains("-----")).collect();
     let begun = text.matches("-----BEGIN ").count();
     match pem::parse_many(&text) {
         _ if begun == 0 => Err(
@@ -53,8 +54,8 @@ pub(super) fn certificates(input: &[u8]) -> Result<Vec<u8>, Flaw> {
             }
             // OpenSSL's form ends with trust settings, which may distrust the certificate.
             "TRUSTED CERTIFICATE" => {
-                return Err("has a `TRUSTED CERTIFICATE`; convert each one that you trust with \
-                            `openssl x509 -in FILE -out NEW_FILE`");
+                return Err("has a `TRUSTED CERTIFICATE`; copy each one that you trust to a file \
+                            of its own, and convert it with `openssl x509 -in FILE -out NEW_FILE`");
             }
             _ => {}
         }
@@ -72,9 +73,11 @@ mod tests {
     #[test]
     fn authority_that_is_commented_out_stays_untrusted() {
         let [old, new] = [1, 2].map(|byte| pem::encode(&Pem::new("CERTIFICATE", [byte])));
-        for comment in [old.replace('\n', "\n# "), old] {
-            let input = format!("# {comment}\n{new}");
-            assert_eq!(certificates(input.as_bytes()), Ok(new.clone().into_bytes()));
+        for mark in ["# ", ";", "// ", "DISABLED "] {
+            for comment in [old.replace('\n', &format!("\n{mark}")), old.clone()] {
+                let input = format!("{mark}{comment}\n{new}");
+                assert_eq!(certificates(input.as_bytes()), Ok(new.clone().into_bytes()), "{input}");
+            }
         }
     }
 }
