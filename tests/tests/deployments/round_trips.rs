@@ -225,6 +225,7 @@ fn locks_behind_a_busy_one_share_one_wait(driver: &dyn Driver) {
 }
 
 #[::tokio::test(crate = "::tokio")]
+#[expect(clippy::disallowed_methods, reason = "a sleep stands for a computation")]
 async fn tasks_that_are_ready_together_share_one_wait() {
     let servers = Replicated::start(Server::redis7, 1).expect("servers");
     let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");

@@ -1,8 +1,8 @@
 //! Rules of the pool whose absence a retry would hide from the search.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{FutureExt, join, join_all};
 use tairlock::{Client, Confirm, Error};
 use tairlock_offline::world::{simulate, sleep, spawn, timeout};
 
@@ -102,6 +102,23 @@ fn request_is_not_sent_after_its_caller_has_timed_out() {
         with(|it| it.task_delay = Some(ms(3_000)));
         _ = lock.acquire().await.unwrap().release().await.unwrap();
         sleep(ms(5_000)).await;
+        assert!(client.inspect("job").await.unwrap().is_none());
+    });
+}
+
+/// The next call sent the acquire after the client had given it up, and the lock had no holder.
+#[test]
+fn request_is_not_sent_after_its_caller_was_left_in_its_yield() {
+    simulate(0, async {
+        Servers::start(0, 1, 1);
+        let client = Setup::URL_ALONE.connect(0).await;
+        _ = client.lock("other").acquire().await.unwrap().release().await.unwrap();
+        let lock = client.lock("job");
+        let mut left = pin!(lock.acquire());
+        assert!(left.as_mut().now_or_never().is_none());
+        sleep(ms(20_000)).await;
+        _ = client.lock("other").acquire().await.unwrap().release().await.unwrap();
+        sleep(ms(1_000)).await;
         assert!(client.inspect("job").await.unwrap().is_none());
     });
 }
