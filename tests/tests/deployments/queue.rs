@@ -26,7 +26,7 @@ use tairlock_tests::{
     test_server::Endpoint,
 };
 
-use crate::{client_of, cluster_of, for_either_driver, in_cluster, key_at, take};
+use crate::{client_of, cluster_of, for_either_driver, in_cluster, key_at, patient, take};
 
 for_either_driver!(
     clients_of_a_cluster_are_served_in_order,
@@ -330,7 +330,8 @@ fn old_cluster_queues_waiters_without_hints(driver: &dyn Driver) {
             assert!(!has_resp3 || proxy.wait_for("SSUBSCRIBE", CLIENTS, HANG_TIMEOUT));
             release_now(guard)
         };
-        serve(&cluster, &|| in_cluster(driver, &cluster), &key, release).assert_in_order();
+        let client = || patient(driver, Endpoint::Cluster(cluster.urls()));
+        serve(&cluster, &client, &key, release).assert_in_order();
         // Without RESP3, no message could arrive, so a client asks for none.
         assert_eq!(proxy.count("SSUBSCRIBE") > 0, has_resp3);
         proxy.deny("HELLO");
