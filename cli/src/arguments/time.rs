@@ -8,8 +8,8 @@ use tairlock_core::driver::redis::deployment::parse_time;
 pub(crate) const FOREVER: Duration = Duration::from_secs(100 * 31_557_600);
 
 pub(super) fn duration(text: &str) -> Result<Duration, &'static str> {
-    let time = parse_time(text)
-        .map_err(|_| "it is not a time; write for example 500ms, 30s, 1h 30m or forever")?;
+    let time =
+        parse_time(text).map_err(|_| "it is not a time; write for example 500ms, 30s or 1h 30m")?;
     Ok(time.min(FOREVER))
 }
 

@@ -12,8 +12,8 @@ macro_rules! await_replicas {
 pub(crate) use await_replicas;
 
 /// Ends each remedy for a pause or a refusal of the default.
-pub(crate) const OPT_OUT: &str = "accept with `Confirm::none()` (TAIRLOCK_CONFIRM=none) that a \
-                                  failover can lose locks and updates";
+pub(crate) const OPT_OUT: &str = "accept with `Confirm::none()` (for `from_env`: \
+                                  TAIRLOCK_CONFIRM=none) that a failover can lose locks and updates";
 
 /// A grace period that has kept a write from counting.
 #[derive(Clone, Debug, PartialEq, Eq)]

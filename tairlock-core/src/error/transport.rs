@@ -76,7 +76,8 @@ impl Transport {
             Self::CaAsEndEntity => {
                 "the server's certificate is a CA certificate, as a self-signed one often is: \
                  create it with `-addext basicConstraints=CA:FALSE`, or end the URL with \
-                 `#insecure`, which checks no certificate"
+                 `#insecure`, which checks no certificate, and for which a program needs the \
+                 feature `tls-rustls-insecure` of redis-rs"
             }
             Self::Expired => "renew the certificate, or correct the clock",
             Self::Untrusted => {

@@ -104,7 +104,7 @@ impl ConfirmTelemetry {
                 warn,
                 server,
                 cause,
-                "the client cannot wait for replicas, so a failover can lose locks and updates; connect by a URL directly to a server that has WAIT, as a user with `+wait`, or accept that with `Confirm::none()` (TAIRLOCK_CONFIRM=none)"
+                "the client cannot wait for replicas, so a failover can lose locks and updates; connect by a URL directly to a server that has WAIT, as a user with `+wait`, or accept that with `Confirm::none()` (for `from_env`: TAIRLOCK_CONFIRM=none)"
             );
         }
     }
