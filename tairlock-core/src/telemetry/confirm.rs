@@ -2,17 +2,17 @@
 
 use std::{
     mem::{Discriminant, discriminant},
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use super::{
     contained::emit,
     metrics::{self, GaugeGuard},
 };
-use crate::{error::shortfall::Shortfall, sync::lock_ignoring_poison};
+use crate::{
+    error::shortfall::Shortfall,
+    sync::{Mutex, lock_ignoring_poison},
+};
 
 /// Logs each trouble of one server's replicas once, until all of them acknowledge again.
 #[derive(Debug, Default)]
