@@ -107,7 +107,7 @@ impl<E: Executor> TestClient for AsyncClient<E> {
         Ok(guard.map(|guard| self.boxed(guard)))
     }
 
-    fn poll_acquire(&self, options: &LockOptions, polls: usize) -> Option<Box<dyn Send>> {
+    fn poll_acquire_once(&self, options: &LockOptions, waker: &Waker) -> Option<Box<dyn Send>> {
         let (client, options) = (self.client.clone(), options.clone());
         let mut acquire = Box::pin(async move {
             Ok::<_, Error>(
@@ -115,8 +115,8 @@ impl<E: Executor> TestClient for AsyncClient<E> {
             )
         });
         // Within the runtime, as its timers and sockets need it.
-        let mut poll = || acquire.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        self.executor.block_on(poll_fn(|_| Poll::Ready((0..polls).any(|_| poll().is_ready()))));
+        let once = poll_fn(|_| Poll::Ready(acquire.as_mut().poll(&mut Context::from_waker(waker))));
+        _ = self.executor.block_on(once);
         Some(Box::new(acquire))
     }
 

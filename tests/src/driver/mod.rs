@@ -9,7 +9,7 @@ mod permits;
 mod several_values;
 mod values;
 
-use std::{collections::HashMap, fs, io, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::HashMap, fs, io, path::PathBuf, sync::Arc, task::Waker, time::Duration};
 
 pub use election::{ElectionOptions, TestTerm};
 pub use multi::TestGuards;
@@ -223,10 +223,8 @@ pub trait TestClient: Send + Sync {
     /// As the driver's `try_acquire`.
     fn try_acquire(&self, options: &LockOptions) -> Result<Option<Box<dyn TestGuard>>, Error>;
 
-    /// Polls an `acquire` that often, and returns it to be kept or dropped. Returns `None` if the driver is blocking.
-    ///
-    /// A confirmed acquire yields in its first poll, and has sent nothing by then.
-    fn poll_acquire(&self, _options: &LockOptions, _polls: usize) -> Option<Box<dyn Send>> {
+    /// Polls an `acquire` once, and returns it to be kept or dropped. Returns `None` if the driver is blocking.
+    fn poll_acquire_once(&self, _options: &LockOptions, _waker: &Waker) -> Option<Box<dyn Send>> {
         None
     }
 

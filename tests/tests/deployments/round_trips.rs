@@ -223,29 +223,3 @@ fn locks_behind_a_busy_one_share_one_wait(driver: &dyn Driver) {
     // One is for the lock that it has waited for.
     assert_eq!(counts.min(), Some(2));
 }
-
-#[::tokio::test(crate = "::tokio")]
-#[expect(clippy::disallowed_methods, reason = "a sleep stands for a computation")]
-async fn tasks_that_are_ready_together_share_one_wait() {
-    let servers = Replicated::start(Server::redis7, 1).expect("servers");
-    let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
-    let builder = tairlock::Client::builder().response_timeout(Duration::from_secs(10));
-    let client = builder.url(proxy.url()).build().await.expect("a client");
-    let mut counts = Vec::new();
-    for nth in 0..CALLS {
-        proxy.clear();
-        let tasks = ["a", "b"].map(|key| {
-            let lock = client.lock(format!("{key}:{nth}"));
-            ::tokio::spawn(async move {
-                // The task computes for so long that the other one's request could be sent meanwhile.
-                thread::sleep(Duration::from_millis(20));
-                lock.acquire().await.expect("a free lock").release().await
-            })
-        });
-        for task in tasks {
-            _ = task.await.expect("a task").expect("a release");
-        }
-        counts.push(proxy.count("WAIT"));
-    }
-    assert!(counts.contains(&1), "{counts:?}");
-}

@@ -1,5 +1,7 @@
 //! A `WAIT` confirms only on evidence that it counts replicas.
 
+use std::task::Waker;
+
 use tairlock::{BackendErrorKind, CommandSet, Confirm, Error};
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
@@ -156,7 +158,7 @@ fn call_that_is_cancelled_during_the_check_sends_no_grant() {
     client.check_health(HANG_TIMEOUT).expect_err("no evidence");
     it.proxy.refuse(true);
     it.proxy.hold();
-    let call = client.poll_acquire(&lock(), 2);
+    let call = client.poll_acquire_once(&lock(), Waker::noop());
     assert!(it.proxy.wait_for(QUICK_CHECK, 2, HANG_TIMEOUT));
     drop(call);
     it.proxy.release();

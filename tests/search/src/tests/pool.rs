@@ -108,7 +108,7 @@ fn request_is_not_sent_after_its_caller_has_timed_out() {
 
 /// The next call sent the acquire after the client had given it up, and the lock had no holder.
 #[test]
-fn request_is_not_sent_after_its_caller_was_left_in_its_yield() {
+fn acquire_that_is_polled_only_once_leaves_no_lock() {
     simulate(0, async {
         Servers::start(0, 1, 1);
         let client = Setup::URL_ALONE.connect(0).await;

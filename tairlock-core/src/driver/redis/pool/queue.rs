@@ -10,7 +10,7 @@ use std::{
 use crate::{
     BackendError, BackendErrorKind, Confirm, Key,
     dialect::{Batch, Reply},
-    driver::{io::yield_now, lock},
+    driver::lock,
     op::{Op, Response},
     time::Timestamp,
 };
@@ -91,8 +91,6 @@ pub(super) struct Ticket(Mutex<Progress>);
 #[derive(Default)]
 struct Progress {
     sent_at: Option<Timestamp>,
-    /// The job's deadline while its caller yields, and so has no timer for it.
-    yields_until: Option<Timestamp>,
     has_ended: bool,
     outcome: Option<Result<Done, BackendError>>,
     waker: Option<Waker>,
@@ -106,18 +104,6 @@ impl Ticket {
 
     pub(super) fn has_ended(&self) -> bool {
         lock(&self.0).has_ended
-    }
-
-    /// Lets the caller's ready siblings run, so that their writes share the job's `WAIT`.
-    pub(super) async fn yield_until(&self, deadline: Timestamp) {
-        lock(&self.0).yields_until = Some(deadline);
-        yield_now().await;
-        lock(&self.0).yields_until = None;
-    }
-
-    /// Returns whether the caller has not come back from its yield in time.
-    pub(super) fn is_overdue(&self, now: Timestamp) -> bool {
-        lock(&self.0).yields_until.is_some_and(|deadline| deadline <= now)
     }
 
     /// Gives the job's next reply its whole timeout.

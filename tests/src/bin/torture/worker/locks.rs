@@ -151,11 +151,11 @@ impl Caller<'_> {
         self.journal.record(0, Event::fault("guards dropped together", guards.len().to_string()));
     }
 
-    /// A future that is polled once or twice, kept, and dropped.
+    /// A future that is polled once, kept, and dropped.
     pub(super) fn unpolled_acquire(&mut self) {
         let key = self.random.pick(&["lock:0", "lock:1"]);
         let options = self.options(key).wait(5_000);
-        let future = self.clients[0].poll_acquire(&options, self.random.pick(&[1, 2]));
+        let future = self.clients[0].poll_acquire_once(&options, Waker::noop());
         if future.is_some() {
             self.journal.record(0, Event::fault("future kept unpolled", key));
             thread::park_timeout(self.random.ms(0, 500));
