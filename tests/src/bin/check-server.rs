@@ -34,7 +34,7 @@ the command set and `confirm` apply as in a service. FILTER selects the cases th
 const THREADS: usize = 2;
 
 /// The connections to each server that one case needs at most. `tests/deployments` checks that.
-const CONNECTIONS: usize = 25;
+const CONNECTIONS: usize = 32;
 
 /// One run of the suite.
 struct Check {

@@ -147,7 +147,7 @@ fn check_with_tls(filter: &str, further_rules: &str, max_clients: &str) -> Strin
 #[test]
 fn check_passes_with_tls_and_a_user_without_scan() {
     let text = check_with_tls("once", "-scan", "40");
-    assert!(text.contains("at most 25 connections"));
+    assert!(text.contains("at most 32 connections"));
     assert!(text.contains(" 0 failed, 2 skipped\nskipped (needs SCAN"));
     assert!(text.contains("redis_version:7.0") && text.contains("Acquire: SET NX GET"));
 }
