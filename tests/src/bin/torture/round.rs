@@ -84,8 +84,10 @@ fn left_behind(servers: &Servers) -> Result<Vec<Violation>, Error> {
     let end = Instant::now() + MAX_TTL * 2;
     loop {
         let keys = servers.keys()?.into_iter().filter(|(key, _)| !is_data(key));
+        // A proxy's error in place of a client's first `INFO` hides whether there are replicas, so
+        // even a single server can have their record.
         let (records, locks): (Vec<_>, Vec<_>) =
-            keys.partition(|(key, _)| key.contains(":tairlock:"));
+            keys.partition(|(key, _)| key.contains(":tairlock:") || key == "tairlock:replicas");
         let endless = records.into_iter().filter(|(_, ttl)| *ttl < 0);
         let left = if Instant::now() < end { Vec::new() } else { locks.clone() };
         if locks.is_empty() || !left.is_empty() {

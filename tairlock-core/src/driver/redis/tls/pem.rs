@@ -54,8 +54,10 @@ pub(super) fn certificates(input: &[u8]) -> Result<Vec<u8>, Flaw> {
             }
             // OpenSSL's form ends with trust settings, which may distrust the certificate.
             "TRUSTED CERTIFICATE" => {
-                return Err("has a `TRUSTED CERTIFICATE`; copy each one that you trust to its own \
-                            file, and run `openssl x509 -in FILE -out NEW_FILE`");
+                return Err(
+                    "has a `TRUSTED CERTIFICATE`; copy each one that you trust to its own \
+                            file, and run `openssl x509 -in FILE -out NEW_FILE`",
+                );
             }
             _ => {}
         }

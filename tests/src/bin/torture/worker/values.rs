@@ -11,6 +11,9 @@ use crate::history::{Action, Event, List, Outcome, now};
 /// The time for an update, with all its retries.
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The time for which a fenced write is repeated while too few replicas acknowledge it.
+const FENCED_REPEATS: Duration = Duration::from_secs(5);
+
 impl Caller<'_> {
     /// Uses a value that all callers share.
     pub(super) fn use_value(&mut self) {
@@ -96,7 +99,7 @@ impl Caller<'_> {
         // Late writers are what fences are for.
         let delay = if self.random.chance(50) { self.random.ms(0, 2_000) } else { Duration::ZERO };
         held.rely_for(delay);
-        let limit = self.limit(Duration::ZERO);
+        let limit = self.limit(if self.job.confirm { FENCED_REPEATS } else { Duration::ZERO });
         let call = self.journal.begin(Action::Write { fence }, "store:0", limit);
         let written = self.clients[0].fenced_set(b"store:0", b"value", fence);
         let outcome = match written {
