@@ -11,6 +11,8 @@ pub(super) type Flaw = &'static str;
 pub(super) const DAMAGED: Flaw =
     "is damaged or incomplete; copy it again, from `-----BEGIN` to the end of the `-----END` line";
 const ENCRYPTED: Flaw = "is encrypted; decrypt it with `openssl pkey -in FILE -out NEW_FILE`";
+const TRUSTED: Flaw = "has a `TRUSTED CERTIFICATE`; copy each one that you trust to its own file, \
+                       and run `openssl x509 -in FILE -out NEW_FILE`";
 
 fn sections(input: &[u8]) -> Result<Vec<Pem>, Flaw> {
     let text = String::from_utf8_lossy(input);
@@ -53,12 +55,7 @@ pub(super) fn certificates(input: &[u8]) -> Result<Vec<u8>, Flaw> {
                 certificates.push(Pem::new("CERTIFICATE", section.into_contents()));
             }
             // OpenSSL's form ends with trust settings, which may distrust the certificate.
-            "TRUSTED CERTIFICATE" => {
-                return Err(
-                    "has a `TRUSTED CERTIFICATE`; copy each one that you trust to its own \
-                            file, and run `openssl x509 -in FILE -out NEW_FILE`",
-                );
-            }
+            "TRUSTED CERTIFICATE" => return Err(TRUSTED),
             _ => {}
         }
     }
