@@ -62,7 +62,8 @@ impl OnceRun {
         self.fingerprint.as_deref()
     }
 
-    /// Returns the label of the client that stored the result by `resolve_run`; it is empty if that client has no label.
+    /// Returns the label of the client that stored the result by `resolve_run`; it is empty if that
+    /// client has no label.
     #[must_use]
     pub fn resolved_by(&self) -> Option<&str> {
         self.resolved_by.as_deref()

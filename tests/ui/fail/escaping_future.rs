@@ -40,13 +40,13 @@ fn before_retry(is_early: bool) -> BoxFuture<'static, Done> {
 }
 
 #[distributed_lock(key = "a")]
-fn named() -> Result<Named, Error> { todo!() }
+fn named() -> Result<Named, Error> { panic!() }
 
 #[distributed_lock(key = "a")]
-async fn named_behind_an_alias() -> AppResult<Named> { todo!() }
+async fn named_behind_an_alias() -> AppResult<Named> { panic!() }
 
 #[distributed_lock(key = "a", or_else = |_| None)]
-async fn optional() -> Maybe<Named> { todo!() }
+async fn optional() -> Maybe<Named> { panic!() }
 
 #[distributed_lock(key = "a")]
 async fn among_others() -> Result<(impl Copy, Vec<Option<Named>>), Error> { Ok((1, Vec::new())) }

@@ -14,7 +14,7 @@ async fn unit() -> Result<Option<()>, Error> { Ok(Some(())) }
 fn nested() -> Outcome<std::option::Option<Option<u8>>> { Ok(Some(None)) }
 
 #[run_once(key = "k", keep = "24h", on_error = retry)]
-fn in_a_block() -> impl Future<Output = Outcome<(u8, Vec<Option<()>>)>> { async { todo!() } }
+fn in_a_block() -> impl Future<Output = Outcome<(u8, Vec<Option<()>>)>> { async { panic!() } }
 
 #[optimistic_retry(key = "k", codec = Codec::JSON)]
 async fn in_a_value(#[value] seen: &mut HashMap<String, Option<()>>) -> Outcome { Ok(()) }
@@ -27,7 +27,7 @@ fn second_value(
 
 // The rest is correct, and gets no error.
 
-fn own<T>() -> Codec<T> { todo!() }
+fn own<T>() -> Codec<T> { panic!() }
 
 #[run_once(key = "k", codec = own(), keep = "24h", on_error = retry)]
 async fn own_codec() -> Outcome<Option<()>> { Ok(Some(())) }

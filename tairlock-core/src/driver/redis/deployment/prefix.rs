@@ -1,7 +1,7 @@
 //! The refusal of quotes and white space around the value of `TAIRLOCK_PREFIX`.
 //!
-//! A shell removes the quotes in a file of settings, and `docker --env-file` keeps them. So one file can give two machines
-//! different values.
+//! A shell removes the quotes in a file of settings, and `docker --env-file` keeps them. So one
+//! file can give two machines different values.
 
 use crate::{ConfigError, driver::redis::url::padding_of};
 

@@ -186,8 +186,8 @@ impl JobQueue {
         std::mem::take(&mut self.jobs)
     }
 
-    /// Moves the jobs of `kind` that are ready into `group`, until it fills a pipeline. Returns their keys, which are in use
-    /// until [`JobQueue::release`].
+    /// Moves the jobs of `kind` that are ready into `group`, until it fills a pipeline. Returns
+    /// their keys, which are in use until [`JobQueue::release`].
     pub(super) fn fill_group(
         &mut self,
         group: &mut Vec<Job>,
