@@ -135,6 +135,8 @@ fn pause_has_one_warning_two_gauges_and_an_alert() {
 
     skip_grace_period(servers.primary(), "needed");
     lock(HANG_TIMEOUT).expect("a lock");
+    // The background task that has lowered the number may report it after the grant.
+    wait_until("a lower number", || gauges()["tairlock_replicas_needed"] == "0");
     let after = expect("0", "0");
     assert_eq!(recorder::store().with_message("the grace period has ended").len(), 1);
     assert_lasts(&[before, during, after], PAUSE, 0, 1..2);
