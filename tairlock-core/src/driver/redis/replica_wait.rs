@@ -258,13 +258,12 @@ impl<'a> ReplicaWait<'a> {
     /// Waits for the replicas. With all of them present, that takes one round trip. Sets
     /// `has_missed` if a `WAIT` ends without the replicas that it has awaited.
     ///
-    /// Success shows that the replicas keep up only if the wait `follows_write`. Otherwise a
-    /// replica that is seconds late would restart the grace period for ever.
+    /// `written_at` is the time at which the write was sent, if this is the first wait behind it.
     ///
     /// Returns `None` if the server rejects `WAIT`. The plain wait for all replicas then decides.
     pub(super) async fn run(
         &mut self,
-        follows_write: bool,
+        written_at: Option<Timestamp>,
         deadline: Timestamp,
         has_missed: &mut bool,
     ) -> Result<Option<Count>, BackendError> {
@@ -297,7 +296,7 @@ impl<'a> ReplicaWait<'a> {
             let is_last = left().is_zero() || (is_blind && acked < pipeline.awaited);
             self.refresh(&replies, sent_at);
             let evidence =
-                Evidence { awaited: pipeline.awaited, follows_write, is_last, began, sent_at };
+                Evidence { awaited: pipeline.awaited, written_at, is_last, began, sent_at };
             self.record(&replies, evidence, deadline).await?;
             let may_excuse = pipeline.order != Order::WaitLast || acked >= self.all();
             let count = self.count(&pipeline.witness, &replies);
@@ -332,7 +331,7 @@ impl<'a> ReplicaWait<'a> {
     async fn record(
         &self,
         replies: &WaitReplies<'_>,
-        Evidence { awaited, follows_write, is_last, began, sent_at }: Evidence,
+        Evidence { awaited, written_at, is_last, began, sent_at }: Evidence,
         deadline: Timestamp,
     ) -> Result<(), BackendError> {
         let connection = self.connection;
@@ -346,11 +345,11 @@ impl<'a> ReplicaWait<'a> {
             let lacks_link = connected.is_some_and(|it| acked >= it);
             lacks_link || (awaited >= needed && (is_last || misses_replica))
         } else {
-            // Behind a proxy, an update waits for longer than any lock would.
-            let usual = Confirm::AUTOMATIC.effective_timeout();
-            let is_prolonged =
-                self.confirm.is_automatic() && self.confirm.effective_timeout() > usual;
-            follows_write && !(is_prolonged && length > usual)
+            // Otherwise: a replica is seconds late, a slow reply or the long wait of an update behind
+            // a proxy lets it acknowledge, and the grace period begins again, for ever.
+            let usual = if self.confirm.is_automatic() { Confirm::AUTOMATIC } else { self.confirm };
+            let limit = usual.effective_timeout() + connection.shortest_round_trip() * 2;
+            written_at.is_some_and(|it| connection.now().since(it) <= limit)
         };
         // The record was read before a `WAIT` that has succeeded, but a miss is news when it ends.
         let as_of = if acked < needed { connection.now() } else { sent_at };
@@ -384,7 +383,7 @@ impl<'a> ReplicaWait<'a> {
 /// What decides whether the acknowledgements of one `WAIT` say anything about the replicas.
 struct Evidence {
     awaited: u32,
-    follows_write: bool,
+    written_at: Option<Timestamp>,
     /// Whether the replicas have had all of their time.
     is_last: bool,
     /// The start of the whole wait, and of this `WAIT`.

@@ -201,6 +201,23 @@ fn replica_that_only_patient_calls_can_await_is_given_up() {
     }
 }
 
+/// A write whose reply is slow gives the replica more time than the `WAIT` behind it does.
+#[test]
+fn replica_that_only_slow_replies_can_await_is_given_up() {
+    let later = ONSET + LONG..ONSET + LONG * 2;
+    for late in variants(1, &[lost(Loss::Late(ms(2_500)))]) {
+        let scenario = Scenario {
+            latency: Latency { shortest: ms(3), longest: ms(60), rare: ms(1_800) },
+            setup: Setup { response_timeout: ms(2_000), connect_timeout: ms(2_000), ..late.setup },
+            rate: 8,
+            wait: ms(10_000),
+            ..late
+        };
+        let history = Run::play(&scenario, later.end);
+        assert_eq!(history.failure(&later), None, "{scenario:?}");
+    }
+}
+
 #[test]
 fn lost_replica_costs_nothing_after_the_pause() {
     for_each_loss(async |client, loss| {
