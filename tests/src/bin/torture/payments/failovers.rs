@@ -168,7 +168,7 @@ impl Deployment {
             servers.inject(fault)?;
             let ended = Instant::now();
             await_service(ended + CALM)?;
-            let resumed = shops[0].0.first_success(ended).unwrap_or(ended);
+            let resumed = shops[0].0.resumed_at(ended).unwrap_or(ended);
             Ok((began, holders.as_ref().map(|it| it.await_free_keys(resumed)).transpose()?))
         })?;
         let freed = freed.map(|it| format!(", keys free within {it:.1?}")).unwrap_or_default();

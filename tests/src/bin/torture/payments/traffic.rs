@@ -78,9 +78,14 @@ impl Traffic {
         })
     }
 
-    /// Returns the time of the first success `since` then.
-    pub(super) fn first_success(&self, since: Instant) -> Option<Instant> {
-        self.served.lock().expect("no panic").iter().map(|it| it.1).find(|at| *at > since)
+    /// Returns the first time `since` then at which a route has had two successes.
+    ///
+    /// One is no sign of service, because a payment that was under way also succeeds in a pause.
+    pub(super) fn resumed_at(&self, since: Instant) -> Option<Instant> {
+        let served = self.served.lock().expect("no panic");
+        let second_success =
+            |first| served.iter().filter(|(it, at)| *it == Route::of(first) && *at > since).nth(1);
+        Route::FIRSTS.into_iter().filter_map(second_success).map(|it| it.1).min()
     }
 
     pub(super) fn failures(&self) -> usize {
