@@ -69,7 +69,7 @@ fn operation(key: Key, input: &mut Unstructured<'_>) -> Result<Op> {
     let new = NewValue { value: [b'1'].into(), write_id: WriteId(1), expiry };
     let (first, channel) = (InitialVersion::Clock, PubSubChannel::generate());
     let value = |key, action| Op::Value(ValueOp { key, action });
-    Ok(match input.int_in_range(0..=26)? {
+    Ok(match input.int_in_range(0..=27)? {
         0 => Op::Acquire { key, token, ttl },
         1 => Op::AcquireFenced { key, token, ttl, retention: FenceRetention::DEFAULT },
         2 => Op::Enter(QueueEntry {
@@ -108,6 +108,7 @@ fn operation(key: Key, input: &mut Unstructured<'_>) -> Result<Op> {
         23 => Op::InspectBatch { keys: vec![key], needs_ttl: true },
         24 => Op::Retain(Renewal { key, token, ttl, lease: None }),
         25 => Op::Transaction(Transaction::read([key].into_iter(), None)),
+        26 => Op::InspectTtl(key),
         _ => value(key, ValueAction::Remove { expected: 1, base: None }),
     })
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{
     Batch, Command, Decoded, Encoding, OpParams, Reply,
     lua::{Form, LuaScript, ScriptEncoding, decode_read, lua_script, script_encoding},
+    tracking::Pttl,
 };
 use crate::{
     Key, Token,
@@ -15,6 +16,7 @@ use crate::{
 static SCRIPT: LuaScript = lua_script!("force_release.lua");
 static INSPECT_SCRIPT: LuaScript = lua_script!("inspect.lua");
 static FENCE_SCRIPT: LuaScript = lua_script!("inspect_fence.lua");
+static TTL_SCRIPT: LuaScript = lua_script!("inspect_ttl.lua");
 
 /// Reads a lock on the primary.
 pub(super) static INSPECT: ScriptEncoding =
@@ -27,6 +29,12 @@ pub(super) static INSPECT_FENCE: ScriptEncoding = script_encoding!(
     |params, form| FENCE_SCRIPT.command(form, &[&params.key, &fence_key(&params.key)]),
     |_, reply| decode_read(reply, &GET_FENCE, |reply| decode_script(reply, Response::Holder))
 );
+
+/// Reads the TTL of any key on the primary.
+pub(super) static INSPECT_TTL: ScriptEncoding =
+    script_encoding!(|params, form| TTL_SCRIPT.command(form, &[&params.key]), |params, reply| {
+        decode_read(reply, &Pttl, |reply| Pttl.decode(params, reply))
+    });
 
 pub(super) static GET_TOKEN: Get = Get(Key::clone);
 static GET_FENCE: Get = Get(fence_key);

@@ -165,7 +165,7 @@ impl Store {
             Op::Resume { key, detached, token, ttl } => {
                 self.resume(key, detached, token, *ttl, now)
             }
-            Op::QueryTtl { key } => Ok(match self.expires(key, now) {
+            Op::QueryTtl { key } | Op::InspectTtl(key) => Ok(match self.expires(key, now) {
                 None => Response::KeyMissing,
                 Some(Timestamp::NEVER) => Response::Ttl(None),
                 Some(expires) => Response::Ttl(Some(expires.since(now))),

@@ -102,6 +102,8 @@ pub enum Op {
     /// Returns the holder of a lock and the record of its last fence, as a batch of two. Unlike [`Op::InspectBatch`], it reads
     /// them where the grant wrote them, also behind a proxy with replicas or with shards of its own.
     InspectLeader(Key),
+    /// As [`Op::QueryTtl`], on the primary even behind a proxy that sends reads to a replica. It subscribes to nothing.
+    InspectTtl(Key),
     /// Releases the lock, whichever client holds it.
     ForceRelease(Key),
     /// Changes the number of permits of a semaphore that is in use. Its holders keep theirs.
@@ -295,6 +297,7 @@ impl Op {
             | Self::Retain(Renewal { key, .. })
             | Self::Inspect(key)
             | Self::InspectLeader(key)
+            | Self::InspectTtl(key)
             | Self::CountWaiters(key)
             | Self::ListWaiters(key)
             | Self::ForceRelease(key)

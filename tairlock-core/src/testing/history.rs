@@ -81,6 +81,7 @@ fn parts(op: &Op) -> Vec<(Operation, Key)> {
         Op::Confirmed(confirmed) => return parts(&confirmed.op),
         Op::InspectBatch { .. }
         | Op::InspectLeader(_)
+        | Op::InspectTtl(_)
         | Op::CountWaiters(_)
         | Op::ListWaiters(_)
         | Op::Claim(..)

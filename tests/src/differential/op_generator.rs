@@ -75,9 +75,9 @@ pub(super) fn op(keys: &[Key]) -> impl Strategy<Value = KeyedOp> + use<> {
             keys: vec![key.clone()],
             op: Op::Fenced(key, action),
         }),
-        2 => key.clone().prop_map(|key| KeyedOp {
+        2 => (key.clone(), any::<bool>()).prop_map(|(key, is_script)| KeyedOp {
             keys: vec![key.clone()],
-            op: Op::QueryTtl { key },
+            op: if is_script { Op::InspectTtl(key) } else { Op::QueryTtl { key } },
         }),
         1 => key.clone().prop_map(|key| KeyedOp {
             keys: vec![key.clone()],

@@ -118,7 +118,7 @@ fn name_and_form(op: &Op) -> Option<(&'static str, &'static str)> {
         Op::Resize { .. } => ("resize", ""),
         Op::ForceRelease(_) => ("force release", ""),
         Op::Inspect(_) => ("inspect", ""),
-        Op::QueryTtl { .. } => ("query TTL", ""),
+        Op::QueryTtl { .. } | Op::InspectTtl(_) => ("query TTL", ""),
         Op::CountWaiters(_) => ("count waiters", ""),
         Op::ListWaiters(_) => ("list waiters", ""),
         Op::Fenced(_, FencedAction::Get) => ("fenced get", ""),

@@ -18,7 +18,10 @@ use tairlock_core::{
 };
 use tairlock_tests::{
     Proxy, Server,
-    driver::{Config, Driver, ElectionOptions, LockOptions, Part, TestClient, Value, ValueOptions},
+    driver::{
+        Config, Driver, ElectionOptions, LockOptions, OnceOptions, Part, TestClient, Value,
+        ValueOptions,
+    },
     exchange::send,
     hosted::Hosted,
     proxy::{Fault, Profile, broken_rule},
@@ -213,6 +216,21 @@ fn no_result_rests_on_a_replica(driver: &dyn Driver) {
     let term = clients[0].campaign(&election).expect("the only candidate");
     let leader = clients[1].leader(&election).expect("leader").expect("a leader");
     assert_eq!(leader.term(), Some(term.term().number()));
+
+    // A refusal asks for the record's expiry, and removes it. A replica would not show a new one.
+    let run = OnceOptions::new("run");
+    let unknown = clients[0].once(&run, &mut |attempt| {
+        attempt.mark_unknown();
+        Err(Error::NoDefaultClient)
+    });
+    assert!(matches!(unknown, Err(Error::NoDefaultClient)), "{unknown:?}");
+    let mut primary = hosted.primary().cli();
+    redis::cmd("EXPIRE").arg("run:tairlock:once").arg(3_600).exec(&mut primary).expect("an expiry");
+    let refused = clients[1].once(&run, &mut |_| Ok(Vec::new()));
+    assert!(matches!(refused, Err(Error::OutcomeUnknown { .. })), "{refused:?}");
+    wait_until("a record without an expiry", || {
+        redis::cmd("PTTL").arg("run:tairlock:once").query(&mut primary) == Ok(-1)
+    });
 
     hosted.proxy().once("SET lost", Fault::SwallowAndCut);
     let _own = take(&*clients[1], &LockOptions::new("lost").ttl(600_000).wait(100_000));

@@ -36,6 +36,7 @@ fn decoders() -> Vec<(CommandSet, Op, Vec<Reply>)> {
         Op::CountWaiters(key()),
         Op::ListWaiters(key()),
         Op::QueryTtl { key: key() },
+        Op::InspectTtl(key()),
         Op::Resize { key: key(), permits: 2 },
         Op::Resume { key: key(), detached: token(), token: token(), ttl },
         Op::Claim(key(), Claim { notice: Duration::ZERO, length: Duration::ZERO }),

@@ -279,7 +279,7 @@ impl fmt::Debug for RecordScan {
 /// [`Error::Backend`], [`Error::Config`], [`Error::Closed`].
 pub async fn remaining(client: &ClientCore, key: &[u8]) -> Result<Option<Duration>, Error> {
     let key = client.state.key(key)?;
-    match client.request(Op::QueryTtl { key: key.clone() }, true).await? {
+    match client.request(Op::InspectTtl(key.clone()), true).await? {
         Ok(Response::Ttl(remaining)) => Ok(remaining),
         Err(error) if !error.is_denied() => {
             Err(Error::Backend { key: Some(key), operation: Operation::Read, error })
