@@ -1,9 +1,6 @@
 //! Runs generated bodies through the public API and the attributes.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, Either, join, select, try_join};
 use tairlock::{
@@ -28,8 +25,6 @@ pub(super) struct Caller {
     pub(super) ledger: Shared,
     pub(super) ttl: Duration,
     pub(super) runs: Vec<Arc<Run>>,
-    /// The calls that the innermost body has seen commit.
-    pub(super) commits: Arc<Mutex<Vec<usize>>>,
 }
 
 impl Caller {
@@ -77,7 +72,6 @@ impl Caller {
     async fn run_as(&self, run: &Arc<Run>, body: &Step) -> Outcome {
         let mut inside = self.clone();
         inside.runs.push(Arc::clone(run));
-        inside.commits = Arc::clone(&run.commits);
         run.end(inside.step(body).await)
     }
 
@@ -99,11 +93,7 @@ impl Caller {
                 Step::Charge(_) | Step::Sleep(_) | Step::Both(..) | Step::Timeout(..)
             );
             let around = self.runs.iter().filter(|_| is_call).map(|run| run.work).collect();
-            let outcome = cancellable(&self.ledger, around, Box::pin(self.perform(step))).await;
-            if let Err(Failed::Library) = outcome {
-                self.runs.iter().for_each(|run| run.seen(|it| it.has_failed_call = true));
-            }
-            outcome
+            cancellable(&self.ledger, around, Box::pin(self.perform(step))).await
         })
     }
 
@@ -118,7 +108,7 @@ impl Caller {
                     (it.calls[call].effects, it.calls[call].is_charge) = (1, true);
                 });
                 sleep(random(|it| it.ms(0, 30))).await;
-                if random(|it| it.chance(400)) { Err(Failed::Own) } else { Ok(()) }
+                if random(|it| it.chance(400)) { Err(Failed) } else { Ok(()) }
             }
             Step::Debit(step) => {
                 let account = self.account(*step);
@@ -151,7 +141,7 @@ impl Caller {
             }
             Step::Fails(Failure::Invalid) => client.inspect("").await.map(drop).map_err(Into::into),
             Step::Fails(Failure::Unhealthy) => Ok(client.check_health(ms(1)).await?),
-            Step::Declines => Err(Failed::Own),
+            Step::Declines => Err(Failed),
             Step::Sleep(time) => {
                 sleep(*time).await;
                 Ok(())
@@ -171,16 +161,9 @@ impl Caller {
                 }
             }
             Step::Timeout(limit, part) => {
-                timeout(*limit, self.step(part)).await.unwrap_or(Err(Failed::Own))
+                timeout(*limit, self.step(part)).await.unwrap_or(Err(Failed))
             }
-            Step::Locked(part) => {
-                // If the function is dropped during its release, the enclosing body never learns of these commits.
-                let inside = Self { commits: Arc::default(), ..self.clone() };
-                let mut told = Told { from: &inside, to: self, is_withheld: false };
-                let outcome = locked(&inside, part, &mut told.is_withheld).await;
-                told.is_withheld = false;
-                outcome
-            }
+            Step::Locked(part) => locked(self, part).await,
             Step::Once(work) => self.ask(work).await.map(drop),
         }
     }
@@ -196,7 +179,6 @@ impl Caller {
         let result = write(call).await;
         self.ledger.with(|it| it.end_call(call, Answer::of(&result)));
         result?;
-        self.commits.lock().unwrap().push(call);
         self.note_commit();
         Ok(())
     }
@@ -221,25 +203,8 @@ async fn take(client: &Client, call: usize) -> Result<(), Error> {
 }
 
 #[distributed_lock(key = "stock", wait = "100ms", ttl = it.ttl, reentrant = true, using = it.client)]
-async fn locked(it: &Caller, step: &Step, has_ended: &mut bool) -> Outcome<()> {
-    let outcome = it.step(step).await;
-    *has_ended = true;
-    outcome
-}
-
-/// Passes the commits that a locked body has seen on to the body around it, unless the lock has withheld its result.
-struct Told<'a> {
-    from: &'a Caller,
-    to: &'a Caller,
-    is_withheld: bool,
-}
-
-impl Drop for Told<'_> {
-    fn drop(&mut self) {
-        if !self.is_withheld {
-            self.to.commits.lock().unwrap().append(&mut self.from.commits.lock().unwrap());
-        }
-    }
+async fn locked(it: &Caller, step: &Step) -> Outcome<()> {
+    it.step(step).await
 }
 
 #[run_once(

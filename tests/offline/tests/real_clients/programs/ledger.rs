@@ -43,8 +43,6 @@ pub(super) struct Call {
     /// Whether its effect is at the bank, where no failover loses it.
     pub(super) is_charge: bool,
     pub(super) answer: Answer,
-    /// Whether the body saw this commit, and then failed by itself. The manual lets the next run repeat it.
-    pub(super) is_disowned: bool,
 }
 
 /// What a call has told its caller about its effect.
@@ -109,14 +107,7 @@ impl Ledger {
     }
 
     pub(super) fn begin_call(&mut self, work: u32, step: u32) -> usize {
-        self.calls.push(Call {
-            work,
-            step,
-            effects: 0,
-            is_charge: false,
-            answer: Answer::Open,
-            is_disowned: false,
-        });
+        self.calls.push(Call { work, step, effects: 0, is_charge: false, answer: Answer::Open });
         self.calls.len() - 1
     }
 
@@ -193,13 +184,13 @@ impl Ledger {
     pub(super) fn judge(&self) -> Result<(), String> {
         let mut violations = self.violations.clone();
         let mut done = BTreeMap::<u32, usize>::new();
-        for Call { work, step, effects, answer, is_disowned, .. } in &self.calls {
+        for Call { work, step, effects, answer, .. } in &self.calls {
             if (*answer, *effects) == (Answer::Done, 0) && !self.works[work].results.is_empty() {
                 violations.push(format!("work {work} is done without the write of step {step}"));
             } else if !answer.allows(*effects) {
                 violations.push(format!("step {step} answered {answer:?} for {effects} effects"));
             }
-            *done.entry(*step).or_default() += if *is_disowned { 0 } else { *effects };
+            *done.entry(*step).or_default() += *effects;
         }
         for (step, count) in done.iter().filter(|(_, count)| **count > 1) {
             violations.push(format!("the work of step {step} was done {count} times"));

@@ -67,13 +67,7 @@ async fn run(program: Program, is_traced: bool) -> Result<Tally, String> {
         |at, it: ClientBuilder| if has_replica && at == 1 { it.confirm(stated) } else { it };
     let machines: Vec<_> = (0..MACHINES)
         .map(|at| Machine::with(&name(at), |it| options(at, it)).client)
-        .map(|client| Caller {
-            client,
-            ledger: ledger.clone(),
-            ttl,
-            runs: Vec::new(),
-            commits: Default::default(),
-        })
+        .map(|client| Caller { client, ledger: ledger.clone(), ttl, runs: Vec::new() })
         .collect();
     let mut start = |task: std::pin::Pin<Box<dyn Future<Output = ()>>>| tasks.push(spawn(task));
     start(Box::pin(fail_over(program.failovers, ledger.clone())));

@@ -36,7 +36,7 @@ pub(super) async fn send(
     let service = IdempotencyLayer::new(idempotency).global_scope().layer(service);
     let Ok(response) = service.oneshot(request.unwrap()).await;
     if response.status() != StatusCode::OK {
-        return Err(Failed::Own);
+        return Err(Failed);
     }
     let body = response.into_body().collect().await.unwrap().to_bytes();
     Ok(serde_json::from_slice(&body).unwrap())

@@ -7,14 +7,11 @@ use tairlock::{Error, OnceAttempt};
 use super::ledger::Shared;
 
 #[derive(Debug)]
-pub(super) enum Failed {
-    Library,
-    Own,
-}
+pub(super) struct Failed;
 
 impl From<Error> for Failed {
     fn from(_: Error) -> Self {
-        Self::Library
+        Self
     }
 }
 
@@ -27,8 +24,6 @@ pub(super) struct Run {
     pub(super) number: u32,
     /// A handler has none, and states an unknown outcome by its response.
     attempt: Option<OnceAttempt>,
-    /// The calls that the body has seen commit.
-    pub(super) commits: Arc<Mutex<Vec<usize>>>,
     seen: Mutex<Seen>,
 }
 
@@ -36,7 +31,6 @@ pub(super) struct Run {
 #[derive(Default)]
 pub(super) struct Seen {
     pub(super) has_commit: bool,
-    pub(super) has_failed_call: bool,
     pub(super) is_marked: bool,
 }
 
@@ -46,8 +40,7 @@ impl Run {
             it.work(work).bodies_begun += 1;
             it.work(work).bodies_begun
         });
-        let (commits, seen) = Default::default();
-        Arc::new(Self { ledger: ledger.clone(), work, number, attempt, commits, seen })
+        Arc::new(Self { ledger: ledger.clone(), work, number, attempt, seen: Mutex::default() })
     }
 
     pub(super) fn seen<T>(&self, change: impl FnOnce(&mut Seen) -> T) -> T {
@@ -60,18 +53,12 @@ impl Run {
     }
 
     pub(super) fn end(&self, outcome: Outcome<()>) -> Outcome {
-        let Seen { has_commit, has_failed_call, is_marked } = *self.seen.lock().unwrap();
+        let Seen { has_commit, is_marked } = *self.seen.lock().unwrap();
         self.ledger.with(|ledger| {
             if outcome.is_ok() {
                 ledger.work(self.work).successes.insert(self.number);
-                return;
-            }
-            // Only a handler's own error says that its commits may be repeated.
-            let counts_commits = has_failed_call || self.attempt.is_some();
-            ledger.work(self.work).may_be_unknown |= is_marked || has_commit && counts_commits;
-            if !counts_commits {
-                let commits = self.commits.lock().unwrap();
-                commits.iter().for_each(|&call| ledger.calls[call].is_disowned = true);
+            } else {
+                ledger.work(self.work).may_be_unknown |= is_marked || has_commit;
             }
         });
         outcome.map(|()| self.number)
