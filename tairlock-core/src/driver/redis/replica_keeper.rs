@@ -120,20 +120,26 @@ impl<'a> ReplicaKeeper<'a> {
                 _ => {}
             }
         }
-        let before = self.set().remembered();
-        self.set().adopt(look, fallen.unwrap_or(proposal.record), check);
+        let mut set = self.set();
+        let before = set.remembered();
+        set.adopt(look, fallen.unwrap_or(proposal.record), check);
+        let needed = set.needed();
+        let has_fallen = before > Some(needed);
+        if has_fallen {
+            set.on_fallen(self.endpoint.now());
+        }
+        drop(set);
         // Otherwise each look finds the record without the absence, the period begins anew, and
         // the pause never ends.
         if denied.is_some() {
             *lock(&self.shared.outdated) = denied;
         }
-        let needed = self.set().needed();
         let replicas = &self.endpoint.replicas;
         // The first update of a new process is held back too, while others have a period running.
         if before.is_none() && self.set().misses_replica() {
             replicas.hints.has_missed.store(true, Relaxed);
         }
-        if before > Some(needed) {
+        if has_fallen {
             replicas.on_fallen(&self.endpoint.address(), needed);
         }
         self.publish(at);

@@ -222,6 +222,16 @@ impl ReplicaSet {
         self.known = Some((look.at, record));
     }
 
+    /// Ignores the looks that are under way `now`, when the number has just fallen.
+    ///
+    /// Otherwise: a second wait reads the record just before the lower number is stored, adopts the
+    /// old one afterwards, and the pause that has ended refuses writes again.
+    pub const fn on_fallen(&mut self, now: Timestamp) {
+        if let Some((at, _)) = &mut self.known {
+            *at = now;
+        }
+    }
+
     /// Takes a `look` without counters if it changes nothing, and returns whether it has.
     pub fn refresh(&mut self, look: Look) -> bool {
         let needs_counters = self.misses_replica() || self.needed < self.stated;

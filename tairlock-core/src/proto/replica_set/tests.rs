@@ -124,6 +124,17 @@ fn number_falls_after_the_period_and_leaves_no_duty() {
 }
 
 #[test]
+fn look_that_has_overlapped_the_fall_does_not_raise_the_number() {
+    let (mut client, listing) = (Client::of(&[1]), primary(&[], 1));
+    let old = client.set.record().cloned();
+    let fell = client.watch(5, Some(&listing), 0).unwrap();
+    client.set.on_fallen(at(fell + 2));
+    client.stored = old;
+    assert_eq!(client.look(fell + 1, Some(&listing), Some(0)), 0);
+    assert_eq!(client.look(fell + 3, Some(&primary(&[1], 2)), Some(1)), 1, "a later look counts");
+}
+
+#[test]
 fn crash_loop_does_not_prolong_a_period_that_is_watched() {
     let mut client = Client::of(&[1]);
     let mut look = |second| client.look(second, Some(&primary(&[], second)), Some(0));
