@@ -125,7 +125,8 @@ fn number_falls_after_the_period_and_leaves_no_duty() {
 
 #[test]
 fn look_that_has_overlapped_the_fall_does_not_raise_the_number() {
-    let (mut client, listing) = (Client::of(&[1]), primary(&[], 1));
+    let mut client = Client::of(&[1]);
+    let listing = primary(&[], 1);
     let old = client.set.record().cloned();
     let fell = client.watch(5, Some(&listing), 0).unwrap();
     client.set.on_fallen(at(fell + 2));
