@@ -142,6 +142,30 @@ fn pause_has_one_warning_two_gauges_and_an_alert() {
     assert_lasts(&[before, during, after], PAUSE, 0, 1..2);
 }
 
+/// The watch of this user cannot write its barrier, so its `WAIT` counts even a frozen replica.
+#[test]
+fn pause_of_a_restricted_user_is_not_reported_as_ended() {
+    recorder::listen();
+    let user = "app on >secret ~order:* &* +@all";
+    let servers = Replicated::start(|| Server::valkey9().user(user), 1).expect("a replica");
+    let url = servers.primary().url().replace("://", "://app:secret@");
+    let builder = Client::builder().url(url).connect_timeout(HANG_TIMEOUT);
+    let client = builder.response_timeout(HANG_TIMEOUT).build().expect("a client");
+    let lock = |wait| client.lock("order:1").wait(wait).acquire().map(drop);
+    let ends = || recorder::store().with_message("all replicas confirm writes again").len();
+    lock(HANG_TIMEOUT).expect("a lock");
+    let earlier = ends();
+
+    servers.link(0).stall();
+    for _ in 0..3 {
+        lock(Duration::ZERO).expect_err("a pause");
+    }
+    assert_eq!(ends(), earlier);
+    servers.link(0).mend();
+    lock(HANG_TIMEOUT).expect("a lock");
+    assert_eq!(ends(), earlier + 1);
+}
+
 #[test]
 fn checks_that_the_platform_gives_up_alert_too() {
     let runtime =

@@ -194,7 +194,7 @@ impl<'a> ReplicaWait<'a> {
             |it: &ReplicaKeeper<'a>| it.set().needs_look(Some(count.acked), connected, *sent_at);
         // Otherwise: a write gets `NOSCRIPT`, the `WAIT` behind it has nothing to wait for, the write
         // is sent again with its script, and replicas that lack it have confirmed it.
-        (*follows_all && !self.keeper().is_some_and(has_news)).then(|| self.conclude(count))
+        (*follows_all && !self.keeper().is_some_and(has_news)).then(|| self.conclude(count, true))
     }
 
     fn refresh(&self, replies: &WaitReplies<'_>, sent_at: Timestamp) {
@@ -230,8 +230,13 @@ impl<'a> ReplicaWait<'a> {
         Count { acked, required: self.all(), cause, connected: Vec::new(), expected: None }
     }
 
-    /// Reports the end of a wait, and returns its response.
-    pub(super) fn conclude(&self, count: Count) -> Result<Response, BackendError> {
+    /// Reports the end of a wait, and returns its response. Unless the connection `has_written`,
+    /// even a frozen replica answers, so a success does not show that a trouble has ended.
+    pub(super) fn conclude(
+        &self,
+        count: Count,
+        has_written: bool,
+    ) -> Result<Response, BackendError> {
         let is_enough = count.is_enough();
         if is_enough && self.keeper.is_some() {
             check_number_applies(self.connection)?;
@@ -245,7 +250,13 @@ impl<'a> ReplicaWait<'a> {
         }
         if is_enough {
             let all = self.confirm.stated().map_or_else(|| self.all(), |_| self.confirm.required());
-            self.replicas.telemetry.confirmed(server, acked, all.min(expected.unwrap_or(u32::MAX)));
+            if has_written {
+                self.replicas.telemetry.confirmed(
+                    server,
+                    acked,
+                    all.min(expected.unwrap_or(u32::MAX)),
+                );
+            }
             return Ok(Response::Replicated);
         }
         if let Some(keeper) = self.keeper() {
