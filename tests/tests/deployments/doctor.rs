@@ -31,6 +31,7 @@ for_either_driver!(
     confirmation_is_tried,
     settings_are_read_from_info_without_config,
     features_that_a_user_lacks_are_named,
+    user_who_cannot_store_the_number_of_replicas_is_told,
     quorum_is_tried_as_a_whole,
     splitting_is_named_and_script_check_is_no_obstacle,
     hosted_server_is_judged_by_what_it_does,
@@ -283,6 +284,15 @@ fn features_that_a_user_lacks_are_named(driver: &dyn Driver) {
     assert_finding(&report, "waiting", Severity::Notice, "cannot tell the next waiter");
     assert_eq!(report.about("waiting").count(), 1, "it has a queue: {report}");
     assert_empty(&server);
+}
+
+fn user_who_cannot_store_the_number_of_replicas_is_told(driver: &dyn Driver) {
+    let user = "app on >secret ~tairlock:probe:* ~{*}:tairlock:* &* +@all";
+    let servers = Replicated::start(|| durable(Server::redis7).user(user), 1).expect("servers");
+    let report = || examine(driver, servers.primary().url().replace("://", "://app:secret@"));
+    assert_finding(&report(), "replication", Severity::Notice, "`~tairlock:replicas`");
+    crate::send::<()>(servers.primary(), "ACL SETUSER app ~tairlock:replicas");
+    assert_finding(&report(), "replication", Severity::Notice, "is 1, and each write waits");
 }
 
 fn quorum_is_tried_as_a_whole(driver: &dyn Driver) {

@@ -9,6 +9,7 @@ use super::{endpoint::Endpoint, replicas::SharedSet};
 use crate::{
     BackendError, Confirm, Key,
     dialect::{self, Batch, Inconclusive, RecordPlace, Reply, StoredRecord, TOO_MANY_REPLICAS},
+    doctor::Diagnosis,
     driver::{
         backend::{Call, Connection},
         io::BoxFuture,
@@ -146,16 +147,21 @@ impl<'a> ReplicaKeeper<'a> {
         Ok(())
     }
 
-    /// Returns the number that a new client would go by, and the running period, for the doctor.
+    /// Tells the doctor the number that a new client would go by, and the running period.
     pub(super) async fn peek(
         &self,
         connection: &dyn Connection,
-    ) -> Result<Option<(u32, Shortfall)>, BackendError> {
-        let Ok((look, _)) = self.read(connection, &self.place()).await? else { return Ok(None) };
+        found: &mut Diagnosis,
+    ) -> Result<(), BackendError> {
+        let place = self.place();
+        let Ok((look, stored)) = self.read(connection, &place).await? else { return Ok(()) };
+        found.refuses_record = stored.is_none();
         let mut set = ReplicaSet::new(self.shared.confirm);
-        let Some(proposal) = set.propose(&look) else { return Ok(None) };
+        let Some(proposal) = set.propose(&look) else { return Ok(()) };
         set.adopt(look, proposal.record, Ok(()));
-        Ok(Some((set.needed(), set.explain(Shortfall::Replicas, self.endpoint.now()))))
+        let pause = set.explain(Shortfall::Replicas, self.endpoint.now());
+        found.remembered = Some((set.needed(), pause));
+        Ok(())
     }
 
     /// Waits for up to `limit` for more replicas than are needed, and records those that answer.
