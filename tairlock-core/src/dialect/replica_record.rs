@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     BackendErrorKind, Confirm, Key,
-    key::slot::tag_of_slot,
+    key::slot::{suffixed_barrier_key, tag_of_slot},
     proto::{
         Address,
         replica_set::{Absence, Counters, Link, Listing, Record},
@@ -30,6 +30,12 @@ pub struct Inconclusive;
 #[must_use]
 pub fn query_listing() -> Command {
     Command::new("INFO").arg("replication")
+}
+
+/// Returns a write for replicas to acknowledge, which needs only the permissions of the lock `key`.
+#[must_use]
+pub fn write_beside(key: &Key) -> Command {
+    Command::new("SET").arg(&suffixed_barrier_key(key)).arg("").arg("PX").arg(1_u64)
 }
 
 /// Returns the commands that ask for a whole [`Listing`].

@@ -53,6 +53,13 @@ pub(crate) fn barrier_key(key: &Key) -> Key {
     companion_key(key, "barrier")
 }
 
+/// Returns a key in the slot of `key` that a pattern such as `~order:*` covers, unlike the others.
+#[must_use]
+pub(crate) fn suffixed_barrier_key(key: &Key) -> Key {
+    let suffix = format!(":tairlock:barrier:{{{}}}", slot_tag(key));
+    Key::internal([key.as_bytes(), suffix.as_bytes()].concat())
+}
+
 /// Returns whether `key` is that of a lock's fence, queue or waiters, or of a value's claim or barrier.
 #[must_use]
 pub fn is_companion_key(key: &[u8]) -> bool {
@@ -152,6 +159,17 @@ mod tests {
             assert_eq!(TAGS[slot] == number, !std::mem::replace(&mut is_seen[slot], true));
         }
         assert!(!is_seen.contains(&false));
+    }
+
+    #[test]
+    fn suffixed_barrier_key_shares_the_slot_and_the_start_of_its_lock() {
+        for text in ["order:1", "{shop}:order:1", "a}b"] {
+            let barrier = suffixed_barrier_key(&Key::new(text).expect("a key"));
+            assert_eq!(slot(barrier.as_bytes()), slot(text.as_bytes()), "{text}");
+            assert!(
+                barrier.as_bytes().starts_with(format!("{text}:tairlock:barrier:{{").as_bytes())
+            );
+        }
     }
 
     #[test]

@@ -111,6 +111,7 @@ impl<'a> ReplicaKeeper<'a> {
         let mut fallen = proposal.fallen.filter(|_| check.is_ok());
         let next = fallen.as_ref().unwrap_or(&proposal.record);
         let mut denied = None;
+        let is_readable = stored.is_some();
         if let Some(stored) = stored.filter(|_| ReplicaSet::must_store(&look, next)) {
             let batch = vec![place.replace(&stored, next)];
             let replies = connection.send_batch(batch, self.endpoint.timeouts().response).await?;
@@ -128,6 +129,7 @@ impl<'a> ReplicaKeeper<'a> {
         let has_fallen = before > Some(needed);
         if has_fallen {
             set.on_fallen(self.endpoint.now());
+            self.shared.has_fallen_in_memory.store(!is_readable || denied.is_some(), Relaxed);
         }
         drop(set);
         // Otherwise each look finds the record without the absence, the period begins anew, and
@@ -165,21 +167,28 @@ impl<'a> ReplicaKeeper<'a> {
     }
 
     /// Waits for up to `limit` for more replicas than are needed, and records those that answer.
-    /// Without `listed`, the server hides how many there are.
+    /// Without `listed`, the server hides how many there are. `written` is a key of the caller.
     pub(super) async fn count(
         &self,
         connection: &dyn Connection,
         listed: Option<u32>,
         limit: Duration,
+        written: Option<&Key>,
     ) -> Result<(), BackendError> {
         // From Redis 7.2 on, a `WAIT` counts a frozen replica unless a write precedes it.
         let mut batch = self.query();
+        let queries = batch.len();
+        // Otherwise: the user may not keep the record, so its script writes nothing. The late replica
+        // that was given up counts again within a second, and one pause follows another.
+        let lacks_write = self.shared.has_fallen_in_memory.load(Relaxed);
+        batch.extend(written.filter(|_| lacks_write).map(dialect::write_beside));
         batch.extend(dialect::wait_for(listed.unwrap_or(TOO_MANY_REPLICAS), limit));
         let at = self.endpoint.now();
         let timeout = limit + WAIT_OVERRUN + self.endpoint.timeouts().response;
         let mut replies = connection.send_batch(batch, timeout).await?;
         let acked = dialect::parse_acks(replies.pop().as_slice());
         let Some(acked) = acked.filter(|it| *it < TOO_MANY_REPLICAS) else { return Ok(()) };
+        replies.truncate(queries);
         self.refresh(&replies, at);
         let is_news = self.set().remembered() < Some(acked);
         if is_news || self.set().is_due(at) {
@@ -270,7 +279,9 @@ async fn serve(endpoint: Weak<Endpoint>, pool: Weak<dyn Connection>, key: Key, c
         let Some((duty, pool)) = duty.zip(pool.upgrade()) else { return };
         let next = endpoint.now() + LOOK_INTERVAL;
         let has_failed = match duty {
-            Duty::Count(listed) => keeper.count(&*pool, listed, COUNT_TIME).await.is_err(),
+            Duty::Count(listed) => {
+                keeper.count(&*pool, listed, COUNT_TIME, Some(&key)).await.is_err()
+            }
             Duty::Watch => !keeper.watch(&*pool, &key, confirm).await,
         };
         failures = if has_failed { failures + 1 } else { 0 };

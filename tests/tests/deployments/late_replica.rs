@@ -1,0 +1,83 @@
+//! A replica that stays late causes one pause, also for a user who may not keep the record.
+
+use std::time::{Duration, Instant};
+
+use tairlock::{Confirm, Error};
+use tairlock_tests::{
+    Server,
+    deployment::Replicated,
+    driver::{Driver, LockOptions},
+    real_time::wait_until,
+    test_server::Endpoint,
+};
+
+use crate::{for_either_driver, patient, send};
+
+for_either_driver!(user_without_the_key_pauses_once, user_without_hset_pauses_once);
+
+const LAG: Duration = Duration::from_secs(4);
+
+fn stated() -> LockOptions {
+    LockOptions::new("order:1").confirm(Confirm::degrading_after(1, Duration::from_secs(3)))
+}
+
+fn user_without_the_key_pauses_once(driver: &dyn Driver) {
+    assert_pauses_once(driver, "~order:* +@all", &stated(), Duration::ZERO);
+}
+
+fn user_without_hset_pauses_once(driver: &dyn Driver) {
+    assert_pauses_once(driver, "~* +@all -hset", &stated(), Duration::ZERO);
+}
+
+mod slow {
+    use tairlock_tests::driver::BlockingDriver;
+
+    use super::{Duration, LockOptions, assert_pauses_once};
+
+    #[test]
+    fn user_who_sees_no_replica_pauses_once_by_default() {
+        let (rules, period) = ("~order:* +@all -@dangerous", Duration::from_secs(60));
+        assert_pauses_once(&BlockingDriver, rules, &LockOptions::new("order:1"), period);
+    }
+}
+
+/// `at_least` is the time for which the pause lasts in any case.
+fn assert_pauses_once(driver: &dyn Driver, rules: &str, lock: &LockOptions, at_least: Duration) {
+    let servers = Replicated::start(Server::valkey9, 1).expect("servers");
+    let (primary, link) = (servers.primary(), servers.link(0));
+    link.delay(Duration::ZERO);
+    send::<()>(primary, "CLIENT KILL TYPE replica");
+    servers.await_sync().expect("in sync");
+    send::<()>(primary, &format!("ACL SETUSER app on >secret &* {rules}"));
+    let client = patient(driver, Endpoint::Url(primary.url().replace("://", "://app:secret@")));
+    let is_granted = || match client.acquire(lock) {
+        Ok(guard) => guard.release().is_ok(),
+        Err(Error::NotReplicated { .. }) => false,
+        Err(error) => panic!("{error}"),
+    };
+    let assert_granted_for = |time| {
+        let began = Instant::now();
+        wait_until("the time has passed", || {
+            assert!(is_granted(), "another pause began after {:?}", began.elapsed());
+            began.elapsed() > time
+        });
+    };
+    wait_until("the replica has confirmed a lock", is_granted);
+
+    link.delay(LAG);
+    let began = Instant::now();
+    wait_until("a pause", || !is_granted());
+    while began.elapsed() < at_least && !is_granted() {}
+    wait_until("the pause has ended", is_granted);
+    assert_granted_for(LAG * 2);
+
+    link.delay(Duration::ZERO);
+    wait_until("the replica counts again", || {
+        let began = Instant::now();
+        wait_until("a count is due", || !is_granted() || began.elapsed() > LAG / 2);
+        link.stall();
+        let is_awaited = !is_granted();
+        link.mend();
+        is_awaited
+    });
+}
