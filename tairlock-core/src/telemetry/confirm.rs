@@ -51,8 +51,7 @@ impl ConfirmTelemetry {
             }
             return;
         }
-        // Bound, so that the gauge's recorder is not called under the mutex.
-        let _pause = lock_ignoring_poison(&self.troubles).pause.take();
+        self.lower_pause_gauge();
         if self.is_new(if acked == 0 { Trouble::SingleCopy } else { Trouble::Degraded }) {
             emit!(
                 warn,
@@ -62,6 +61,12 @@ impl ConfirmTelemetry {
                 "confirmation is degraded; the loss of another server can lose writes"
             );
         }
+    }
+
+    /// Lowers the gauge of pauses until the next refusal, and logs nothing.
+    pub(crate) fn lower_pause_gauge(&self) {
+        // Bound, so that the gauge's recorder is not called under the mutex.
+        let _pause = lock_ignoring_poison(&self.troubles).pause.take();
     }
 
     /// Records a write that does not count.

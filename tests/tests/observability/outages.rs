@@ -164,6 +164,12 @@ fn pause_of_a_restricted_user_is_not_reported_as_ended() {
     servers.link(0).mend();
     lock(HANG_TIMEOUT).expect("a lock");
     assert_eq!(ends(), earlier + 1);
+
+    servers.link(0).cut();
+    lock(Duration::ZERO).expect_err("a pause");
+    assert_eq!(gauges()["tairlock_replica_pauses"], "1");
+    servers.link(0).mend();
+    wait_until("the alert ends without a call", || gauges()["tairlock_replica_pauses"] == "0");
 }
 
 #[test]

@@ -256,6 +256,9 @@ impl<'a> ReplicaWait<'a> {
                     acked,
                     all.min(expected.unwrap_or(u32::MAX)),
                 );
+            } else {
+                // Otherwise the alert of a quiet program would last until its next call.
+                self.replicas.telemetry.lower_pause_gauge();
             }
             return Ok(Response::Replicated);
         }
