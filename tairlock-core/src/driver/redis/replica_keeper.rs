@@ -7,7 +7,7 @@ use std::{
 
 use super::{endpoint::Endpoint, replicas::SharedSet};
 use crate::{
-    BackendError, Confirm, Key,
+    BackendError, BackendErrorKind, Confirm, Key,
     dialect::{self, Batch, Inconclusive, RecordPlace, Reply, StoredRecord, TOO_MANY_REPLICAS},
     doctor::Diagnosis,
     driver::{
@@ -157,7 +157,12 @@ impl<'a> ReplicaKeeper<'a> {
     ) -> Result<(), BackendError> {
         let place = self.place();
         let Ok((look, stored)) = self.read(connection, &place).await? else { return Ok(()) };
-        found.refuses_record = stored.is_none();
+        if stored.is_none() {
+            // The key may also be on another node of a cluster, which no permission would change.
+            let timeout = self.endpoint.timeouts().response;
+            let replies = connection.send_batch(vec![place.read()], timeout).await?;
+            found.refuses_record = matches!(&replies[..], [Reply::Error(it)] if it.kind() == BackendErrorKind::Permission);
+        }
         let mut set = ReplicaSet::new(self.shared.confirm);
         let Some(proposal) = set.propose(&look) else { return Ok(()) };
         set.adopt(look, proposal.record, Ok(()));
