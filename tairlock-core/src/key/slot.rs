@@ -53,7 +53,8 @@ pub(crate) fn barrier_key(key: &Key) -> Key {
     companion_key(key, "barrier")
 }
 
-/// Returns a key in the slot of `key` that a pattern such as `~order:*` covers, unlike the others.
+/// Returns a key that a pattern such as `~order:*` covers, unlike the others. It is in the slot of
+/// `key`, unless that has a `{` and no hash tag.
 #[must_use]
 pub(crate) fn suffixed_barrier_key(key: &Key) -> Key {
     let suffix = format!(":tairlock:barrier:{{{}}}", slot_tag(key));
