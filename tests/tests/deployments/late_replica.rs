@@ -36,7 +36,8 @@ mod slow {
 
     #[test]
     fn user_who_sees_no_replica_pauses_once_by_default() {
-        let (rules, period) = ("~order:* +@all -@dangerous", Duration::from_secs(60));
+        let rules = "~order:* +@all -@dangerous";
+        let period = Duration::from_secs(60);
         assert_pauses_once(&BlockingDriver, rules, &LockOptions::new("order:1"), period);
     }
 }
@@ -44,7 +45,8 @@ mod slow {
 /// `at_least` is the time for which the pause lasts in any case.
 fn assert_pauses_once(driver: &dyn Driver, rules: &str, lock: &LockOptions, at_least: Duration) {
     let servers = Replicated::start(Server::valkey9, 1).expect("servers");
-    let (primary, link) = (servers.primary(), servers.link(0));
+    let primary = servers.primary();
+    let link = servers.link(0);
     link.delay(Duration::ZERO);
     send::<()>(primary, "CLIENT KILL TYPE replica");
     servers.await_sync().expect("in sync");
