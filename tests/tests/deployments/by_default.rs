@@ -297,7 +297,7 @@ fn hidden_replicas_are_counted() {
     }
 }
 
-fn as_user(server: &Server, rules: &str) -> String {
+pub(crate) fn as_user(server: &Server, rules: &str) -> String {
     send::<()>(server, &format!("ACL SETUSER app on >secret &* {rules}"));
     server.url().replace("://", "://app:secret@")
 }

@@ -11,7 +11,7 @@ use tairlock_tests::{
     test_server::Endpoint,
 };
 
-use crate::{for_either_driver, patient, send};
+use crate::{by_default::as_user, for_either_driver, patient, send};
 
 for_either_driver!(user_without_the_key_pauses_once, user_without_hset_pauses_once);
 
@@ -50,8 +50,7 @@ fn assert_pauses_once(driver: &dyn Driver, rules: &str, lock: &LockOptions, at_l
     link.delay(Duration::ZERO);
     send::<()>(primary, "CLIENT KILL TYPE replica");
     servers.await_sync().expect("in sync");
-    send::<()>(primary, &format!("ACL SETUSER app on >secret &* {rules}"));
-    let client = patient(driver, Endpoint::Url(primary.url().replace("://", "://app:secret@")));
+    let client = patient(driver, Endpoint::Url(as_user(primary, rules)));
     let is_granted = || match client.acquire(lock) {
         Ok(guard) => guard.release().is_ok(),
         Err(Error::NotReplicated { .. }) => false,
