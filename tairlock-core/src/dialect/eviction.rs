@@ -1,15 +1,12 @@
 //! The commands that ask a server about its eviction.
 
-use super::{Command, Inconclusive, Reply, server_id::field_of};
+use super::{Batch, Command, Inconclusive, Reply, server_id::field_of};
 use crate::proto::{EvictionReport, Victims};
-
-/// The number of commands in [`query_eviction`].
-pub const EVICTION_QUERY_LEN: usize = 2;
 
 /// Returns the commands that ask for an [`EvictionReport`]. Redis 6 takes one section in each.
 #[must_use]
-pub fn query_eviction() -> [Command; EVICTION_QUERY_LEN] {
-    ["memory", "stats"].map(|section| Command::new("INFO").arg(section))
+pub fn query_eviction() -> Batch {
+    ["memory", "stats"].map(|section| Command::new("INFO").arg(section)).into()
 }
 
 /// Parses the replies to [`query_eviction`]. Returns `None` if the server hides its policy or its

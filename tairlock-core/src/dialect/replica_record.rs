@@ -1,4 +1,4 @@
-//! The commands that read a primary's replication, and keep the [`Record`] of its replicas.
+//! The commands that read a primary's replication, and keep the record of its replicas.
 
 use std::time::Duration;
 
@@ -11,25 +11,25 @@ use super::{
 use crate::{
     BackendErrorKind, Confirm, Key,
     key::slot::{suffixed_barrier_key, tag_of_slot},
-    proto::{
-        Address,
-        replica_set::{Absence, Counters, Link, Listing, Record},
-    },
+    proto::replicas::{Counters, Link, Listing, Look, address},
+    time::Timestamp,
 };
 
 static SCRIPT: LuaScript = lua_script!("clock.lua", "replica_record.lua");
-
-/// Stands for a part of the record that has no value.
-const NONE: &str = "-";
 
 /// A reply that proves nothing, because the server is a replica or has a passing error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Inconclusive;
 
-/// Returns the command that asks for a [`Listing`] without counters.
-#[must_use]
-pub fn query_listing() -> Command {
-    Command::new("INFO").arg("replication")
+/// How much a [`Look`] asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LookForm {
+    /// The links and the record's text, without a script, so that it can join any pipeline.
+    Plain,
+    /// The links, and the record by its script.
+    Short,
+    /// Also the counters.
+    Whole,
 }
 
 /// Returns a write for replicas to acknowledge, which needs only the permissions of the lock `key`.
@@ -38,18 +38,38 @@ pub fn write_beside(key: &Key) -> Command {
     Command::new("SET").arg(&suffixed_barrier_key(key)).arg("").arg("PX").arg(1_u64)
 }
 
-/// Returns the commands that ask for a whole [`Listing`].
-#[must_use]
-pub fn query_counters() -> Batch {
-    vec![Command::new("INFO"), Command::new("INFO").arg("commandstats")]
-}
-
-/// Parses the replies to [`query_listing`] or [`query_counters`]. Returns `None` if the server
-/// hides its replicas.
+/// Parses the replies to [`RecordPlace::query`] or [`RecordPlace::replace`], which was sent `at`.
 ///
 /// # Errors
 /// [`Inconclusive`].
-pub fn parse_listing(replies: &[Reply]) -> Result<Option<Listing>, Inconclusive> {
+pub fn parse_look(replies: &[Reply], form: LookForm, at: Timestamp) -> Result<Look, Inconclusive> {
+    let (stored, listing) = replies.split_last().ok_or(Inconclusive)?;
+    let text = |bytes: &[u8]| Some(String::from_utf8_lossy(bytes).into_owned());
+    let (text, millis) = match stored {
+        Reply::Array(parts) => match &parts[..] {
+            [Reply::Nil] => (Some(String::new()), None),
+            [Reply::Bytes(stored)] => (text(stored), None),
+            [Reply::Bytes(now), Reply::Bytes(stored)] => (text(stored), text(now)),
+            _ => (None, None),
+        },
+        // The slot of the record may move for hours, while others are served.
+        Reply::Error(it) if it.is_transient() && it.kind() != BackendErrorKind::Cluster => {
+            return Err(Inconclusive);
+        }
+        _ => (None, None),
+    };
+    let server_time = millis.and_then(|it| it.parse().ok()).map(Duration::from_millis);
+    Ok(Look {
+        at,
+        listing: parse_listing(listing)?,
+        text,
+        server_time,
+        is_whole: form == LookForm::Whole,
+    })
+}
+
+/// Returns `None` if the server hides its replicas.
+fn parse_listing(replies: &[Reply]) -> Result<Option<Listing>, Inconclusive> {
     let info = match replies.first() {
         Some(Reply::Bytes(info)) => String::from_utf8_lossy(info),
         Some(Reply::Error(error)) if error.is_transient() => return Err(Inconclusive),
@@ -67,14 +87,13 @@ pub fn parse_listing(replies: &[Reply]) -> Result<Option<Listing>, Inconclusive>
         return Ok(None);
     };
     let replicas = lines.iter().filter(|it| !it.is_backup() && !it.is_second_channel(&lines));
-    let mut links: Vec<_> = replicas
+    let links = replicas
         .map(|it| Link {
             address: address(&it.address),
             is_online: it.is_online,
             offset: it.offset,
         })
         .collect();
-    links.sort_by_key(|it| std::cmp::Reverse(it.offset));
     let counters = replies.get(1).and_then(|commands| {
         let number = |name| field(name)?.parse::<u64>().ok();
         let syncs = number("sync_full")? + number("sync_partial_ok")?;
@@ -82,35 +101,29 @@ pub fn parse_listing(replies: &[Reply]) -> Result<Option<Listing>, Inconclusive>
             syncs,
             departures: syncs.saturating_sub(lines.len() as u64),
             accepted: number("total_connections_received")?,
-            // A backup sends `SYNC`, and a replica `PSYNC`. A server that does not tell may have had one.
-            has_had_replica: commands_of(commands).is_none_or(|it| it.contains("cmdstat_psync")),
+            // A backup sends `SYNC`, and a replica `PSYNC`.
+            psyncs: psyncs_in(commands).unwrap_or(syncs),
             uptime: Duration::from_secs(number("uptime_in_seconds")?),
         })
     });
     let former_term = field("master_replid2").map(Box::from);
-    Ok(Some(Listing { term: term.into(), former_term, has_backlog, links, counters }))
+    let is_node = field("cluster_enabled").map(|it| it != "0");
+    Ok(Some(Listing { term: term.into(), former_term, has_backlog, links, is_node, counters }))
 }
 
-fn commands_of(reply: &Reply) -> Option<&str> {
+/// Returns `None` if the server does not tell its commands.
+fn psyncs_in(reply: &Reply) -> Option<u64> {
     let Reply::Bytes(bytes) = reply else { return None };
-    str::from_utf8(bytes).ok().filter(|it| it.contains("cmdstat_"))
+    let commands = str::from_utf8(bytes).ok().filter(|it| it.contains("cmdstat_"))?;
+    let Some(figures) = field_of(commands, "cmdstat_psync") else { return Some(0) };
+    figures.split(',').find_map(|it| it.strip_prefix("calls="))?.parse().ok()
 }
 
-/// The place of a [`Record`] on its primary.
+/// The place of a record on its primary.
 #[derive(Debug)]
 pub struct RecordPlace {
     key: Key,
     field: String,
-}
-
-/// The reply to a command of a [`RecordPlace`].
-#[derive(Debug)]
-pub struct StoredRecord {
-    /// `None` if there is none, or none that can be read.
-    pub record: Option<Record>,
-    text: String,
-    /// The server's time, in milliseconds.
-    now: u64,
 }
 
 impl RecordPlace {
@@ -131,106 +144,38 @@ impl RecordPlace {
         Self { key: Key::internal(key), field }
     }
 
-    /// Returns the command that reads the record. It carries its script, because the record
-    /// matters most on a new primary, which lacks the script.
+    /// Returns the commands of a look. Only if it `lists` does it ask for the replicas.
     #[must_use]
-    pub fn read(&self) -> Command {
+    pub fn query(&self, form: LookForm, lists: bool) -> Batch {
+        let info = || Command::new("INFO");
+        let mut batch = match form {
+            _ if !lists => Batch::new(),
+            LookForm::Whole => vec![info(), info().arg("commandstats")],
+            _ => vec![info().arg("replication")],
+        };
+        batch.push(match form {
+            LookForm::Plain => Command::new("HMGET").arg(&self.key).arg(self.field.as_str()),
+            _ => self.script(),
+        });
+        batch
+    }
+
+    /// Returns the command that stores `text`, unless another client has replaced the `expected` one.
+    #[must_use]
+    pub fn replace(&self, expected: &str, text: &str) -> Batch {
+        vec![self.script().arg(expected).arg(text)]
+    }
+
+    /// It carries its source, because the record matters most on a new primary, which lacks the script.
+    fn script(&self) -> Command {
         SCRIPT.command(Form::Inline, &[&self.key]).arg(self.field.as_str())
     }
-
-    /// Returns the command that stores `record`, unless another client has replaced `stored`.
-    #[must_use]
-    pub fn replace(&self, stored: &StoredRecord, record: &Record) -> Command {
-        self.read().arg(stored.text.as_str()).arg(encode(record, stored.now).as_str())
-    }
-}
-
-impl StoredRecord {
-    /// Parses the reply. Returns `None` if the user may not keep the record on this server.
-    ///
-    /// # Errors
-    /// [`Inconclusive`].
-    pub fn parse(reply: Option<&Reply>) -> Result<Option<Self>, Inconclusive> {
-        match reply {
-            Some(Reply::Array(parts)) => Ok(Self::of_parts(parts)),
-            // The slot of the record may move for hours, while others are served.
-            Some(Reply::Error(it))
-                if it.is_transient() && it.kind() != BackendErrorKind::Cluster =>
-            {
-                Err(Inconclusive)
-            }
-            _ => Ok(None),
-        }
-    }
-
-    /// Returns whether this reply to [`RecordPlace::replace`] shows a later record than `earlier`.
-    #[must_use]
-    pub fn has_replaced(&self, earlier: &Self) -> bool {
-        self.text != earlier.text
-    }
-
-    fn of_parts(parts: &[Reply]) -> Option<Self> {
-        let [Reply::Bytes(now), Reply::Bytes(text)] = parts else { return None };
-        let now = str::from_utf8(now).ok()?.parse().ok()?;
-        let text = String::from_utf8_lossy(text).into_owned();
-        Some(Self { record: decode(&text, now), text, now })
-    }
-}
-
-/// Returns the text of `record` at the server's time `now`. `docs/design/formats.md` describes it.
-fn encode(record: &Record, now: u64) -> String {
-    let list = |addresses: &[Address]| {
-        let each: Vec<_> = addresses.iter().map(|it| format!("{}:{}", it.host, it.port)).collect();
-        if each.is_empty() { NONE.to_owned() } else { each.join(",") }
-    };
-    let term = record.term.as_deref().unwrap_or(NONE);
-    let pair =
-        |it: Option<(u64, u64)>| it.map_or_else(|| NONE.to_owned(), |(a, b)| format!("{a},{b}"));
-    let Record { needed, members, laggards, departures, absence, .. } = record;
-    let text =
-        format!("{needed} {term} {} {} {}", list(members), list(laggards), pair(*departures));
-    let Some(Absence { lasted, unwatched, best, counters }) = *absence else { return text + " -" };
-    let seen = u128::from(now).saturating_sub(unwatched.as_millis());
-    format!("{text} {} {seen} {best} {}", lasted.as_millis(), pair(counters))
-}
-
-fn decode(text: &str, now: u64) -> Option<Record> {
-    let list = |word: &str| word.split(',').filter(|it| *it != NONE).map(address).collect();
-    let pair =
-        |word: &str| word.split_once(',').and_then(|(a, b)| a.parse().ok().zip(b.parse().ok()));
-    let words: Vec<_> = text.split(' ').collect();
-    let [needed, term, members, laggards, departures, ref period @ ..] = words[..] else {
-        return None;
-    };
-    let absence = || {
-        let [lasted, seen, best, counters, ..] = period else { return None };
-        Some(Absence {
-            lasted: Duration::from_millis(lasted.parse().ok()?),
-            // A clock that was set back tells nothing about the period, which then begins again.
-            unwatched: Duration::from_millis(now.checked_sub(seen.parse().ok()?)?),
-            best: best.parse().ok()?,
-            counters: pair(counters),
-        })
-    };
-    Some(Record {
-        needed: needed.parse().ok()?,
-        term: Some(term).filter(|it| *it != NONE).map(Box::from),
-        members: list(members),
-        laggards: list(laggards),
-        departures: pair(departures),
-        absence: absence(),
-    })
-}
-
-/// Parses `HOST:PORT`, in which an IPv6 address has no brackets.
-fn address(text: &str) -> Address {
-    let (host, port) = text.rsplit_once(':').unwrap_or((text, ""));
-    Address::new(host, port.parse().unwrap_or_default())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::proto::Address;
 
     fn listing(info: &str) -> Result<Option<Listing>, Inconclusive> {
         parse_listing(&[Reply::Bytes(info.replace(' ', "\r\n").into())])
@@ -243,7 +188,7 @@ mod tests {
             slave2:ip=h,port=2,state=online,offset=9 slave3:ip=h,port=2,state=send_bulk,offset=0,type=rdb-channel";
         let links = listing(info).unwrap().unwrap().links;
         let addresses: Vec<_> = links.into_iter().map(|it| it.address).collect();
-        assert_eq!(addresses, [Address::new("h", 2), Address::new("::1", 1)]);
+        assert_eq!(addresses, [Address::new("::1", 1), Address::new("h", 2)]);
     }
 
     #[test]
@@ -259,28 +204,13 @@ mod tests {
     }
 
     #[test]
-    fn record_is_read_as_it_was_written() {
-        let absence = Absence {
-            lasted: Duration::from_secs(12),
-            unwatched: Duration::from_millis(500),
-            best: 1,
-            counters: Some((3, 77)),
-        };
-        let members = vec![Address::new("::1", 1), Address::new("h", 2)];
-        let term = Some("a".into());
-        let record = Record {
-            needed: 2,
-            term,
-            members,
-            laggards: Vec::new(),
-            departures: None,
-            absence: Some(absence),
-        };
-        let text = encode(&record, 9_500);
-        assert_eq!(text, "2 a ::1:1,h:2 - - 12000 9000 1 3,77");
-        assert_eq!(decode(&format!("{text} later=1"), 9_500), Some(record.clone()));
-        assert_eq!(decode(&text, 8_999), Some(Record { absence: None, ..record }));
-        assert_eq!(decode(&encode(&Record::default(), 0), 0), Some(Record::default()));
-        assert_eq!(decode("", 0), None);
+    fn only_replicas_count_as_psyncs() {
+        for (commands, psyncs) in [
+            ("cmdstat_psync:calls=2,usec=7,failed_calls=1", Some(2)),
+            ("cmdstat_sync:calls=2,usec=7", Some(0)),
+            ("", None),
+        ] {
+            assert_eq!(psyncs_in(&Reply::Bytes(commands.into())), psyncs, "{commands}");
+        }
     }
 }

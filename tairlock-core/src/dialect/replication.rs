@@ -4,7 +4,7 @@
 ///
 /// Its state is `online` as soon as the copy is sent. A primary that has never been written to
 /// lists all replicas like that, so the answer holds only after a write.
-pub(super) fn is_loading(offset: &[u8]) -> bool {
+fn is_loading(offset: &[u8]) -> bool {
     offset == b"0"
 }
 

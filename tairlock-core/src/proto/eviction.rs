@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::replica_set::LOOK_INTERVAL;
+use super::replicas::LOOK_INTERVAL;
 use crate::{BackendError, BackendErrorKind, time::Timestamp};
 
 /// The ways out of a refusal.
@@ -76,6 +76,12 @@ impl Eviction {
     pub fn is_due(&self, now: Timestamp, knows_question: bool) -> bool {
         let Some(asked_at) = self.asked_at else { return knows_question };
         self.report.is_some_and(|it| it.can_evict() || now.since(asked_at) >= LOOK_INTERVAL)
+    }
+
+    /// Returns whether the server's last answer says that it can evict.
+    #[must_use]
+    pub fn can_evict(&self) -> bool {
+        self.report.is_some_and(EvictionReport::can_evict)
     }
 
     /// Takes the answer to a question that was sent at `asked_at`; `None` if the server hides it.

@@ -16,6 +16,8 @@ pub struct Testimony {
     pub silence: Duration,
     /// The replicas that it reaches, and so could promote, each with the time for which it has certainly been without its link.
     pub candidates: Vec<(Address, Duration)>,
+    /// The number of replicas that it knows, dead ones included.
+    pub replicas: u32,
     /// The number of sentinels that it knows, itself included.
     pub sentinels: usize,
     /// The number of those that it does not take for dead. It never forgets a replaced one.
@@ -106,13 +108,15 @@ pub struct PartlyConfirmed {
     pub at: Timestamp,
     /// Whether they have been missing for a whole grace period.
     pub is_overdue: bool,
+    /// Whether one of them is still connected to the primary.
+    pub has_silent: bool,
 }
 
 impl PartlyConfirmed {
     /// Returns a write to `primary` at the end of a grace period.
     #[must_use]
     pub const fn overdue(primary: Address, at: Timestamp) -> Self {
-        Self { primary, replicas: Vec::new(), at, is_overdue: true }
+        Self { primary, replicas: Vec::new(), at, is_overdue: true, has_silent: false }
     }
 }
 
@@ -172,6 +176,16 @@ impl Vouching {
     /// Takes the answer to a question that was sent after [`Vouching::due`] had returned `request`.
     pub fn on_answer(&mut self, index: usize, request: u64, answer: SentinelAnswer) {
         self.answers[index] = (request, answer);
+    }
+
+    /// Returns the most replicas that a sentinel has known at its last answer.
+    #[must_use]
+    pub fn known_replicas(&self) -> u32 {
+        let known = self.answers.iter().filter_map(|(_, answer)| match answer {
+            SentinelAnswer::Heard(_, it) => Some(it.replicas),
+            _ => None,
+        });
+        known.max().unwrap_or(u32::MAX)
     }
 
     /// Judges `write` by the answers to `request`, which was made after it.
@@ -238,7 +252,13 @@ impl Vouching {
         }
         // Otherwise: the only replica loses its link, the primary confirms on its own and crashes,
         // and the sentinels promote that replica.
-        if write.replicas.is_empty() && heard.clone().any(|(_, it)| !it.candidates.is_empty()) {
+        // A silent replica is excused only as a dead one is, because it may well be the most advanced
+        // one again by the time of a promotion.
+        let lacks_write =
+            |it: &Testimony| it.candidates.iter().any(|(it, _)| !write.replicas.contains(it));
+        if (write.replicas.is_empty() || write.has_silent)
+            && heard.clone().any(|(_, it)| lacks_write(it))
+        {
             return Verdict::Refused(Shortfall::UnlinkedReplica);
         }
         // A sentinel that lags reports on a former primary.
@@ -266,6 +286,7 @@ mod tests {
             replicas: vec![server(8)],
             at: Timestamp::default(),
             is_overdue: false,
+            has_silent: false,
         }
     }
 
@@ -279,6 +300,7 @@ mod tests {
                 doubted,
                 silence: ms(500),
                 candidates,
+                replicas: 2,
                 sentinels: 1,
                 living_sentinels: 1,
             },
@@ -312,6 +334,17 @@ mod tests {
         assert_eq!(verdict_on(&lonely, &answers, false), Vouched);
         answers[2] = names(1, 4, None);
         assert_eq!(verdict_on(&lonely, &answers, false), Refused(UnlinkedReplica));
+    }
+
+    #[test]
+    fn silent_replica_is_excused_only_if_none_can_promote_it() {
+        let write = PartlyConfirmed { has_silent: true, ..write() };
+        let mut answers = vec![names(1, 4, None); 3];
+        assert_eq!(verdict_on(&write, &answers, false), Vouched);
+        let Heard(_, testimony) = &mut answers[2] else { unreachable!() };
+        testimony.candidates.push((server(9), ms(9_000)));
+        assert_eq!(verdict_on(&write, &answers, false), Refused(UnlinkedReplica));
+        assert_eq!(verdict(&answers, false), Vouched, "one without a link has the lower offset");
     }
 
     #[test]

@@ -14,7 +14,7 @@ pub enum Witness {
     /// The other primaries of a cluster. A majority of them flags a node as failed, so a primary
     /// that is cut off cannot do that to the replica which is about to replace it.
     Cluster,
-    /// Only time, which the [record](super::replica_set::Record) of the number measures.
+    /// Only time, which the clocks of the remembered number measure.
     Period,
     /// There is none for this reason, and all replicas must acknowledge.
     Absent(Shortfall),

@@ -93,7 +93,9 @@ impl ConfirmTelemetry {
 
     /// Records the end of a grace period, after which writes need this number of `replicas`.
     pub fn fallen(&self, server: &str, replicas: u32) {
-        self.end_troubles();
+        if !self.end_troubles() {
+            return;
+        }
         emit!(
             info,
             server,

@@ -3,13 +3,9 @@
 use super::TestServer;
 use crate::{
     BackendError, Confirm,
-    error::shortfall::Shortfall,
     memory::Store,
     op::{Op, Response},
-    proto::{
-        Address, Census, Witness,
-        replica_set::{Counters, Link, Listing, Look, ReplicaSet},
-    },
+    proto::replicas::{ConnectionFacts, Listing, ReplicaWait, Replicas},
     time::Timestamp,
 };
 
@@ -21,52 +17,24 @@ pub(super) struct Deployment {
     online: u32,
     /// The number of replicas that have ever come.
     syncs: u64,
-    /// The remembered number of each confirmation with a grace period.
-    sets: Vec<(Confirm, ReplicaSet)>,
-    /// Whether the last wait has had too few acknowledgements.
-    has_missed: bool,
+    /// What all clients know about those replicas.
+    machine: Replicas,
     /// The data of the replicas; `None` if the server has never had any. They lag as far behind as `WAIT` allows.
     replica: Option<Store>,
     failovers: u64,
 }
 
 impl Deployment {
-    /// Returns what the server would tell about its replicas.
-    fn listing(&self) -> Listing {
-        let link = |number| Link {
-            address: Address::new(format!("replica-{number}"), 6379),
-            is_online: true,
-            offset: 1,
+    /// Judges a write with `confirm` at `now`, as the deployment would for which that form is meant.
+    fn judge(&mut self, confirm: Confirm, now: Timestamp) -> Response {
+        let connection = ConnectionFacts {
+            has_sentinels: !confirm.degrades(),
+            is_node: Some(confirm.grace().is_none()),
+            ..ConnectionFacts::default()
         };
-        let departures = self.syncs - u64::from(self.online);
-        let counters = Counters {
-            syncs: self.syncs,
-            departures,
-            has_had_replica: true,
-            ..Counters::default()
-        };
-        let links = (1..=self.online).map(link).collect();
-        Listing { has_backlog: true, links, counters: Some(counters), ..Listing::default() }
-    }
-
-    /// Lets the record of `confirm` learn from a wait at `now`, and returns it.
-    fn observe(&mut self, confirm: Confirm, now: Timestamp) -> &ReplicaSet {
-        let look = Look {
-            at: now,
-            listing: Some(self.listing()),
-            acked: Some(self.online),
-            ..Look::default()
-        };
-        let confirm = confirm.without_timeout();
-        let at = self.sets.iter().position(|(it, _)| *it == confirm).unwrap_or_else(|| {
-            self.sets.push((confirm, ReplicaSet::new(confirm)));
-            self.sets.len() - 1
-        });
-        let set = &mut self.sets[at].1;
-        if let Some(proposal) = set.propose(&look) {
-            set.adopt(look, proposal.fallen.unwrap_or(proposal.record), Ok(()));
-        }
-        set
+        let listing = Listing::simulated(self.online, self.syncs);
+        let wait = ReplicaWait::new(&self.machine, confirm, connection, Some(now), now);
+        wait.simulate(&mut self.machine, &listing, self.online, now)
     }
 }
 
@@ -90,11 +58,11 @@ impl TestServer {
         };
         deployment.syncs += u64::from(arrivals);
         if count > deployment.online {
-            deployment.has_missed = false;
+            deployment.machine.end_pause();
         }
         deployment.online = count;
         if count > 0 {
-            deployment.observe(Confirm::AUTOMATIC, now);
+            deployment.judge(Confirm::AUTOMATIC, now);
         }
         if count > 0 || deployment.replica.is_none() {
             deployment.replica = Some(self.store.with_store(|store| store.clone()));
@@ -133,7 +101,7 @@ impl TestServer {
 
     /// Returns whether the last wait has had too few acknowledgements.
     pub(crate) fn has_missed(&self) -> bool {
-        self.lock().deployment.has_missed
+        self.lock().deployment.machine.is_paused()
     }
 
     /// Lets the replicas catch up, and returns the response to a wait for `confirm`.
@@ -143,29 +111,7 @@ impl TestServer {
             self.set_replicas(online);
         }
         let now = self.clock.now();
-        let deployment = &mut self.lock().deployment;
-        // The store behaves as the deployment for which the form is meant.
-        let set = confirm.grace().map(|_| deployment.observe(confirm, now));
-        let witness = match set {
-            Some(_) => Witness::Period,
-            None if confirm.degrades() => Witness::Cluster,
-            None if confirm.accepts_connected() => Witness::Sentinels,
-            None => Witness::Absent(Shortfall::Replicas),
-        };
-        let all = set.map_or(confirm.required(), ReplicaSet::needed);
-        let demand =
-            witness.demand(confirm, all, online, Some(online), Some(&Census::Alive(online)));
-        let acked = online.saturating_add(u32::from(confirm.is_aof()));
-        let response = match demand {
-            Some((required, _)) if acked >= required => Response::Replicated,
-            _ => {
-                let cause =
-                    set.map_or(Shortfall::Replicas, |it| it.explain(Shortfall::Replicas, now));
-                Response::NotReplicated { acked, required: all, may_remain: false, cause }
-            }
-        };
-        deployment.has_missed = response != Response::Replicated;
-        response
+        self.lock().deployment.judge(confirm, now)
     }
 
     /// Returns the error with which the client of a cluster refuses `op`, if slots are checked.

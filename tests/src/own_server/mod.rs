@@ -18,7 +18,9 @@ use std::{
 use tairlock::{BackendErrorKind, Confirm, Key};
 use tairlock_core::{
     client::url_options::UrlOptions,
-    dialect::{Command, RecordPlace, Reply, ping},
+    dialect::{
+        Command, Reply, ping, {LookForm, RecordPlace},
+    },
     driver::redis::{
         deployment::{Deployment, Environment},
         reply,
@@ -156,7 +158,9 @@ impl OwnServer {
         let prefixes = lock_ignoring_poison(&self.prefixes).clone();
         for prefix in &prefixes {
             for slot in slots.iter().copied().map(Some).chain([None]) {
-                let read = RecordPlace::new(prefix, slot, Confirm::none()).read();
+                let read = RecordPlace::new(prefix, slot, Confirm::none())
+                    .query(LookForm::Short, false)
+                    .remove(0);
                 let key = read.args().nth(3).expect("the key of the script");
                 self.delete(key, &[key])?;
             }

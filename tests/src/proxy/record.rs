@@ -78,16 +78,19 @@ pub(super) fn begins_with(command: &[Vec<u8>], words: &str) -> bool {
 /// Returns whether `command` is a question for replicas or about eviction that joins a pipeline
 /// once a second. Which pipeline that is depends on the speed of the machine.
 pub(super) fn is_routine(command: &[Vec<u8>], trip: Trip) -> bool {
-    (trip == Trip::Work && begins_with(command, "INFO replication")) || is_on_eviction(command)
+    (trip == Trip::Work && begins_with(command, "INFO replication")) || needs_second_word(command)
 }
 
-fn is_on_eviction(command: &[Vec<u8>]) -> bool {
+fn needs_second_word(command: &[Vec<u8>]) -> bool {
+    let is_record = |key: &Vec<u8>| text(key).contains("tairlock:replicas");
     ["INFO memory", "INFO stats"].iter().any(|words| begins_with(command, words))
+        || (begins_with(command, "HMGET") && command.get(1).is_some_and(is_record))
 }
 
-/// Returns whether `words` name the routine `command`. One about eviction needs its section.
+/// Returns whether `words` name the routine `command`. One about eviction needs its section, and
+/// the look at the record its key.
 pub(super) fn names_routine(command: &[Vec<u8>], words: &str) -> bool {
-    words.split_whitespace().count() > usize::from(is_on_eviction(command))
+    words.split_whitespace().count() > usize::from(needs_second_word(command))
 }
 
 /// What a connection has received since the last reply was passed on.

@@ -10,7 +10,7 @@ use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     deployment::{Replicated, Sentinels, await_acks},
     driver::{BlockingDriver, Config, Driver, LockOptions, OnceOptions, TestClient, ValueOptions},
-    proxy::Profile,
+    proxy::{Command, Profile},
     real_time::wait_until,
     server::Twemproxy,
     test_server::Endpoint,
@@ -30,6 +30,7 @@ for_either_driver!(
     update_in_a_pause_stores_nothing,
     server_that_cannot_confirm_stops_no_call,
     sentinels_excuse_their_only_replica_when_it_is_dead,
+    restarted_primary_still_needs_its_replica,
 );
 
 fn client(driver: &dyn Driver, url: String) -> Box<dyn TestClient> {
@@ -176,6 +177,18 @@ fn new_process_knows_the_number_although_a_replica_is_away() {
     assert!(error.contains(&replica) && error.contains("`Confirm::none()`"), "{error}");
 }
 
+/// After a restart from its disk, only the record tells of the replica, which may have been promoted.
+fn restarted_primary_still_needs_its_replica(driver: &dyn Driver) {
+    let durable =
+        || Server::valkey9().config(["appendonly", "yes"]).config(["appendfsync", "always"]);
+    let mut servers = Replicated::start(durable, 1).expect("servers");
+    grant(&*client(driver, servers.primary().url()), "k");
+    servers.promote(0).expect("promoted");
+    servers.primary_mut().restart().expect("a restart");
+    assert!(send::<String>(servers.primary(), "INFO").contains("repl_backlog_active:0"));
+    refusal(&*client(driver, servers.primary().url()), "k", 1);
+}
+
 #[test]
 fn replica_that_arrives_cannot_stand_in_for_a_silent_one() {
     let servers = servers(1);
@@ -303,6 +316,18 @@ pub(crate) fn as_user(server: &Server, rules: &str) -> String {
 }
 
 #[test]
+fn server_without_client_id_lists_its_replicas() {
+    let mut servers = servers(1);
+    let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
+    proxy.deny("CLIENT");
+    let client = client(&BlockingDriver, proxy.url());
+    grant(&*client, "k");
+    servers.replica_mut(0).kill();
+    let error = refusal(&*client, "k", 1);
+    assert!(error.contains(&format!(":{} is missing", servers.replica(0).port())), "{error}");
+}
+
+#[test]
 fn user_without_info_counts_by_wait() {
     let servers = servers(1);
     let url = as_user(servers.primary(), "~* +@all -@dangerous");
@@ -321,22 +346,6 @@ fn user_without_the_key_of_the_record_keeps_it_in_memory() {
     grant(&*client, "k");
     work(&*client);
     assert_eq!(remembered(servers.primary()), None);
-}
-
-/// The pause began anew at each read of a record that another user had stored.
-#[test]
-fn user_who_may_only_read_the_record_ends_a_pause_in_memory() {
-    let servers = servers(1);
-    let confirm = Confirm::degrading_after(1, Duration::from_secs(3));
-    let lock = LockOptions::new("k").confirm(confirm);
-    let is_granted = |by: &dyn TestClient| by.acquire(&lock).is_ok_and(|it| it.release().is_ok());
-    let other = client(&BlockingDriver, servers.primary().url());
-    wait_until("the other user has stored the record", || is_granted(&*other));
-    drop(other);
-    let client = client(&BlockingDriver, as_user(servers.primary(), "~* +@all -hset"));
-    servers.link(0).cut();
-    assert!(!is_granted(&*client));
-    wait_until("the pause has ended", || is_granted(&*client));
 }
 
 #[test]
@@ -405,7 +414,13 @@ fn server_that_cannot_confirm_stops_no_call(driver: &dyn Driver) {
     let echo = Proxy::standing_in(address, Profile::TairEcho).expect("a proxy");
     let renamed = Proxy::start(address).expect("a proxy");
     renamed.deny("WAIT");
-    for url in [twemproxy.url(), echo.url(), renamed.url()] {
+    let in_own_words = [Profile::Azure, Profile::IntegerTime].map(|profile| {
+        let proxy = Proxy::standing_in(address, profile).expect("a proxy");
+        proxy.answer("WAIT", b"-ERR command is not allowed\r\n");
+        proxy
+    });
+    let urls = [twemproxy.url(), echo.url(), renamed.url()];
+    for url in urls.into_iter().chain(in_own_words.iter().map(Proxy::url)) {
         for is_lazy in [false, true] {
             let client = driver
                 .connect(&Config { is_lazy, ..Config::patient(url.clone()) })
@@ -417,9 +432,22 @@ fn server_that_cannot_confirm_stops_no_call(driver: &dyn Driver) {
 }
 
 #[test]
+fn refusal_of_wait_in_unknown_words_is_no_reason_to_forget_a_replica() {
+    let servers = servers(1);
+    grant(&*client(&BlockingDriver, servers.primary().url()), "k");
+    let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
+    proxy.answer("WAIT", b"-ERR purple teapot\r\n");
+    let client = client(&BlockingDriver, proxy.url());
+    client.acquire(&LockOptions::new("k")).map(drop).expect_err("no confirmation");
+    proxy.heal();
+    grant(&*client, "k");
+}
+
+#[test]
 fn kvrocks_goes_on_alone_and_waits_for_its_replica() {
     let primary = Server::kvrocks().start().expect("a server");
-    let client = client(&BlockingDriver, primary.url());
+    let proxy = Proxy::start(primary.addr()).expect("a proxy");
+    let client = client(&BlockingDriver, proxy.url());
     work(&*client);
     let replica = Server::kvrocks().start().expect("a server");
     send::<()>(&replica, &format!("SLAVEOF 127.0.0.1 {}", primary.port()));
@@ -427,7 +455,16 @@ fn kvrocks_goes_on_alone_and_waits_for_its_replica() {
         grant(&*client, "k");
         remembered(&primary) == Some(1)
     });
+    // Kvrocks asks its replica for an acknowledgement only if the `WAIT` arrives with a write.
+    proxy.clear();
     grant(&*client, "k");
+    let commands = proxy.commands();
+    let waits: Vec<_> = commands.iter().filter(|it| it.is("WAIT 1 1000")).collect();
+    let has_write = |wait: &&Command| {
+        let trip = (wait.connection, wait.round_trip);
+        commands.iter().any(|it| it.is("SET") && (it.connection, it.round_trip) == trip)
+    };
+    assert!(!waits.is_empty() && waits.iter().all(has_write), "{:?}", proxy.texts());
     replica.pause();
     wait_until("a refusal", || {
         matches!(client.acquire(&LockOptions::new("k")), Err(Error::NotReplicated { .. }))
@@ -455,6 +492,32 @@ fn sentinels_excuse_their_only_replica_when_it_is_dead(driver: &dyn Driver) {
     deployment.servers_mut()[1].kill();
     grant(&*client, "k");
     assert_eq!(remembered(&deployment.servers()[0]), Some(1), "no period has ended");
+}
+
+#[test]
+fn sentinels_excuse_a_frozen_replica_once_they_have_flagged_it() {
+    let (deployment, client) = under_sentinels(&BlockingDriver, "yes");
+    deployment.servers()[1].pause();
+    refusal(&*client, "k", 1);
+    for sentinel in deployment.sentinels() {
+        send::<()>(sentinel, "SENTINEL SET main down-after-milliseconds 3000");
+    }
+    grant(&*client, "k");
+    assert_eq!(remembered(&deployment.servers()[0]), Some(1), "no period has ended");
+    deployment.servers()[1].resume();
+}
+
+/// Each full sync counts twice there, which looks like a replica that has left.
+#[test]
+fn second_channel_of_a_replica_is_no_missing_one() {
+    let dual = || Server::valkey9().config(["dual-channel-replication-enabled", "yes"]);
+    let deployment = Sentinels::in_production(dual, 1).expect("sentinels");
+    let at = Endpoint::Sentinel(deployment.name().to_owned(), deployment.urls());
+    let client = patient(&BlockingDriver, at);
+    let stats: String = send(&deployment.servers()[0], "INFO stats");
+    assert!(!stats.contains("sync_partial_ok:0"), "{stats}");
+    grant(&*client, "k");
+    assert_eq!(remembered(&deployment.servers()[0]), Some(1));
 }
 
 #[test]

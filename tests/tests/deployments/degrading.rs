@@ -70,13 +70,13 @@ fn change_periods(primary: &Server, change: &str) {
     let script = format!(
         "local time = redis.call('TIME')
         local now = time[1] * 1000 + math.floor(time[2] / 1000)
-        local LASTED, SEEN, COUNTERS = 6, 7, 9
+        local SEEN, CLOCKS = 7, 10
         for _, field in ipairs(redis.call('HKEYS', KEYS[1])) do
             local words = {{}}
             for word in redis.call('HGET', KEYS[1], field):gmatch('%S+') do
                 table.insert(words, word)
             end
-            if field:find('^needed') and words[COUNTERS] then
+            if field:find('^needed') and words[CLOCKS] then
                 {change}
                 words[SEEN] = string.format('%.0f', words[SEEN])
                 redis.call('HSET', KEYS[1], field, table.concat(words, ' '))
@@ -93,7 +93,10 @@ pub(crate) fn pass_grace_period(primary: &Server) {
 
 /// Lets a running grace period end at this very moment, as if clients had watched all of it.
 pub(crate) fn end_grace_period(primary: &Server) {
-    change_periods(primary, "words[LASTED], words[SEEN] = 600000, now");
+    change_periods(
+        primary,
+        "words[CLOCKS], words[SEEN] = words[CLOCKS]:gsub('%d+', '600000'), now",
+    );
 }
 
 /// Ends the grace period on `primary` as soon as it has begun, and waits until `client` goes on.
@@ -205,20 +208,6 @@ fn replica_that_returns_and_is_promoted_unobserved_restarts_the_period() {
         assert_refused(&*client(&BlockingDriver, servers.primary()), IN_GRACE);
         await_refusal(&*earlier, IN_GRACE);
     }
-}
-
-#[test]
-fn silent_replica_must_be_observed_without_a_gap() {
-    let servers = servers();
-    let client = client(&BlockingDriver, servers.primary());
-    servers.link(0).stall();
-    await_refusal(&*client, IN_GRACE);
-    let seen = || record(servers.primary())[6].parse::<u64>().expect("a time");
-    let before = seen();
-    pass_grace_period(servers.primary());
-    wait_until("the client has looked after the gap", || seen() > before);
-    assert_refused(&*client, IN_GRACE);
-    skip_pause(&*client, servers.primary());
 }
 
 #[test]

@@ -13,44 +13,21 @@ use tairlock_tests::{
 
 use crate::{by_default::as_user, for_either_driver, patient, send};
 
-for_either_driver!(user_without_the_key_pauses_once, user_without_hset_pauses_once);
+for_either_driver!(user_without_the_key_pauses_once);
 
 const LAG: Duration = Duration::from_secs(4);
 
-fn stated() -> LockOptions {
-    LockOptions::new("order:1").confirm(Confirm::degrading_after(1, Duration::from_secs(3)))
-}
-
+/// Only the barrier beside the lock's key is a write of this user that the replica must acknowledge.
 fn user_without_the_key_pauses_once(driver: &dyn Driver) {
-    assert_pauses_once(driver, "~order:* +@all", &stated(), Duration::ZERO);
-}
-
-fn user_without_hset_pauses_once(driver: &dyn Driver) {
-    assert_pauses_once(driver, "~* +@all -hset", &stated(), Duration::ZERO);
-}
-
-mod slow {
-    use tairlock_tests::driver::BlockingDriver;
-
-    use super::{Duration, LockOptions, assert_pauses_once};
-
-    #[test]
-    fn user_who_sees_no_replica_pauses_once_by_default() {
-        let rules = "~order:* +@all -@dangerous";
-        let period = Duration::from_secs(60);
-        assert_pauses_once(&BlockingDriver, rules, &LockOptions::new("order:1"), period);
-    }
-}
-
-/// `at_least` is the time for which the pause lasts in any case.
-fn assert_pauses_once(driver: &dyn Driver, rules: &str, lock: &LockOptions, at_least: Duration) {
+    let lock =
+        &LockOptions::new("order:1").confirm(Confirm::degrading_after(1, Duration::from_secs(3)));
     let servers = Replicated::start(Server::valkey9, 1).expect("servers");
     let primary = servers.primary();
     let link = servers.link(0);
     link.delay(Duration::ZERO);
     send::<()>(primary, "CLIENT KILL TYPE replica");
     servers.await_sync().expect("in sync");
-    let client = patient(driver, Endpoint::Url(as_user(primary, rules)));
+    let client = patient(driver, Endpoint::Url(as_user(primary, "~order:* +@all")));
     let is_granted = || match client.acquire(lock) {
         Ok(guard) => guard.release().is_ok(),
         Err(Error::NotReplicated { .. }) => false,
@@ -66,9 +43,7 @@ fn assert_pauses_once(driver: &dyn Driver, rules: &str, lock: &LockOptions, at_l
     wait_until("the replica has confirmed a lock", is_granted);
 
     link.delay(LAG);
-    let began = Instant::now();
     wait_until("a pause", || !is_granted());
-    while began.elapsed() < at_least && !is_granted() {}
     wait_until("the pause has ended", is_granted);
     assert_granted_for(LAG * 2);
 

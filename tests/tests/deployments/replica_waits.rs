@@ -79,7 +79,7 @@ fn replica_that_lags_by_more_than_a_second_confirms(driver: &dyn Driver) {
     });
 }
 
-/// The grace period begins again if nobody looks for 3 s, so no slice may take the whole timeout.
+/// The time in a long wait is no gap.
 fn lone_caller_with_a_long_timeout_gets_past_a_silent_replica(driver: &dyn Driver) {
     let it = Relayed::start();
     let confirm = Confirm::degrading_after(1, Duration::from_secs(4));

@@ -22,6 +22,7 @@ for_either_driver!(
     endpoint_gets_nothing_long_behind_a_wait,
     cluster_gets_nothing_long_behind_a_wait,
     sentinels_primary_gets_nothing_long_behind_a_wait,
+    questions_precede_the_wait,
     record_is_read_without_a_further_round_trip,
     record_by_its_script_keeps_the_acknowledgement,
 );
@@ -104,6 +105,26 @@ fn endpoint_gets_nothing_long_behind_a_wait(driver: &dyn Driver) {
             check("degraded");
         }
     }
+}
+
+/// A nearly full server is asked about eviction with each grant, and the `INFO` stalled behind the `WAIT`.
+fn questions_precede_the_wait(driver: &dyn Driver) {
+    let evicting =
+        || Server::valkey9().maxmemory("8mb").config(["maxmemory-policy", "volatile-lru"]);
+    let servers = Replicated::start(evicting, 1).expect("servers");
+    let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
+    let client = driver.connect(&Config::patient(proxy.url())).expect("a client");
+    wait_until("a question in the pipeline of a wait", || {
+        proxy.clear();
+        call(&*client, "k");
+        let commands = proxy.commands();
+        let trips = |words| {
+            let named = commands.iter().filter(move |it| it.is(words));
+            named.map(|it| (it.connection, it.round_trip))
+        };
+        assert_order(slice::from_ref(&proxy), "a server that can evict");
+        trips("INFO stats").any(|asked| trips("WAIT 1").any(|it| it == asked))
+    });
 }
 
 fn cluster_gets_nothing_long_behind_a_wait(driver: &dyn Driver) {

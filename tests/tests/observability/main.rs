@@ -66,7 +66,7 @@ fn server() -> Server {
 /// Waits for a running period in this `field` of the record of replicas, and makes it an hour old.
 fn skip_grace_period(primary: &Server, field: &str) {
     let script = "local record = redis.call('HGET', KEYS[1], ARGV[1]) or ''
-        local head, tail = record:match('^(%S+ %S+ %S+ %S+ %S+ )%d+( .*)')
+        local head, tail = record:match('^(.* )%d+( %S+)$')
         return head and redis.call('HSET', KEYS[1], ARGV[1], head .. '3600000' .. tail)";
     let mut skip = redis::cmd("EVAL");
     skip.arg((script, 1, "tairlock:replicas", field));

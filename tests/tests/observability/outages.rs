@@ -107,6 +107,7 @@ fn pause_has_one_warning_two_gauges_and_an_alert() {
     };
     // A busy machine can delay the replica, which is a pause of its own.
     lock(HANG_TIMEOUT).expect("a lock");
+    let held = client.lock("held").ttl(HANG_TIMEOUT).wait(HANG_TIMEOUT).acquire().expect("a lock");
     let before = expect("1", "0");
     let earlier = recorder::store().events.len();
 
@@ -125,6 +126,7 @@ fn pause_has_one_warning_two_gauges_and_an_alert() {
     }
     let value = client.versioned::<u8>("paused:value").timeout(Duration::from_secs(2));
     assert_explains(&value.overwrite(&1).expect_err("a pause").to_string());
+    held.extend(HANG_TIMEOUT * 2).expect_err("a renewal that is not confirmed");
     client.check_health(HANG_TIMEOUT).expect("the instance stays ready");
     let during = expect("1", "1");
     let mut warnings = recorder::store().events[earlier..].to_vec();
@@ -146,7 +148,7 @@ fn pause_has_one_warning_two_gauges_and_an_alert() {
 #[test]
 fn pause_of_a_restricted_user_is_not_reported_as_ended() {
     recorder::listen();
-    let user = "app on >secret ~order:* &* +@all";
+    let user = "app on >secret ~order:1 &* +@all";
     let servers = Replicated::start(|| Server::valkey9().user(user), 1).expect("a replica");
     let url = servers.primary().url().replace("://", "://app:secret@");
     let builder = Client::builder().url(url).connect_timeout(HANG_TIMEOUT);

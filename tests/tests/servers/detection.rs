@@ -360,8 +360,12 @@ fn command_set_is_used_without_probes(driver: &dyn Driver) {
         let texts = proxy.texts();
         if command_set == CommandSet::Scripts {
             // This set is for proxies, which may hang up at `INFO`. So `WAIT` counts the replicas.
-            let is_of_count =
-                |it: &String| it.starts_with("WAIT ") || it.contains(" 1 tairlock:replicas ");
+            let is_of_count = |it: &String| {
+                it.starts_with("WAIT ")
+                    || [" 1 tairlock:replicas ", ":tairlock:barrier:"]
+                        .iter()
+                        .any(|key| it.contains(key))
+            };
             assert!(texts.iter().all(|it| it == "PING" || is_of_count(it)), "{texts:?}");
         } else {
             assert_eq!(texts, ["PING", "INFO replication"], "{command_set:?}");

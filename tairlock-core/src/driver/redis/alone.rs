@@ -1,21 +1,18 @@
-//! The default confirmation on an ordinary connection, by the rules of [`Solitude`](crate::proto::Solitude).
+//! The default confirmation on an ordinary connection, while the server has nothing to wait for.
 
-use std::{
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use super::{
-    endpoint::{Endpoint, Source},
-    replica_keeper::{ReplicaKeeper, Waited},
-};
+use super::endpoint::{Endpoint, Source};
 use crate::{
     BackendError, BackendErrorKind, Confirm,
-    dialect::{self, Inconclusive},
+    dialect::LookForm,
     driver::backend::{Call, Connection},
     error::{backend::ConfirmFailure, shortfall::OPT_OUT},
     op::{ConfirmedOp, Op, Response},
-    proto::{ConfirmSequence, Replication, replica_set::Listing},
+    proto::{
+        ConfirmSequence, Replication,
+        replicas::{Listing, Look},
+    },
 };
 
 /// Executes `op`, which is `confirmed` by default, on the ordinary `connection`. If the server
@@ -28,32 +25,32 @@ pub(super) async fn execute(
     timeout: Duration,
 ) -> Result<Response, BackendError> {
     let replicas = &endpoint.replicas;
-    let admits_write = replicas.solitude().admits_write(endpoint.now());
+    let is_alone = replicas.lock().state() == Replication::Alone;
     // On the heap, because it is rare, and every operation's future would hold room for it.
-    if !admits_write
+    if !is_alone
         && let Some(response) = Box::pin(settle(connection, endpoint, op, call, timeout)).await?
     {
         return Ok(response);
     }
     let response = connection.execute(&confirmed.op, call, timeout.min(confirmed.each)).await?;
     let (is_accepted, must_retry) = {
-        let mut solitude = replicas.solitude();
-        (solitude.accepts_unconfirmed(), solitude.take_retry(endpoint.now()))
+        let mut machine = replicas.lock();
+        (machine.accepts_unconfirmed(), machine.take_retry(endpoint.now()))
     };
     if must_retry {
         retry_in_background(endpoint);
     }
     if is_accepted || !ConfirmSequence::needs_acks(confirmed, &response) {
         if let Some(key) = confirmed.op.routing_key() {
-            ReplicaKeeper::of(endpoint, confirmed.confirm).on_write(key, confirmed.confirm);
+            endpoint.on_write(key, Confirm::AUTOMATIC);
         }
         return Ok(response);
     }
     // A backup leaves the same trace as a replica, and must fail no call.
-    if replicas.state() == Replication::Changed {
+    if replicas.lock().state() == Replication::Changed {
         Box::pin(look(connection, endpoint)).await.map_err(BackendError::into_ambiguous)?;
     }
-    if replicas.solitude().accepts_unconfirmed() {
+    if replicas.lock().accepts_unconfirmed() {
         return Ok(response);
     }
     // A renewal can be repeated. After an error, its lease would have to expect a late copy.
@@ -94,20 +91,21 @@ async fn settle(
     timeout: Duration,
 ) -> Result<Option<Response>, BackendError> {
     let replicas = &endpoint.replicas;
-    if replicas.state() == Replication::Unknown {
-        let at = endpoint.now();
-        let listing = ask(connection, endpoint).await?.unwrap_or_default();
-        replicas.solitude().on_listing(listing.as_ref(), at);
+    let state = || replicas.lock().state();
+    if state() == Replication::Unknown {
+        // Without an answer, a confirming connection finds out.
+        let look = ask(connection, endpoint).await?.unwrap_or_default();
+        replicas.lock().on_look(Confirm::AUTOMATIC, look);
     }
     let pool = replicas.commands_pool();
-    if replicas.state() == Replication::Changed || (pool.is_none() && replicas.state().waits()) {
+    if state() == Replication::Changed || (pool.is_none() && state().waits()) {
         look(connection, endpoint).await.map_err(BackendError::into_unsent)?;
     }
     match pool {
-        _ if replicas.state() == Replication::Alone => Ok(None),
+        _ if state() == Replication::Alone => Ok(None),
         Some(pool) => forward(&*pool, op, call, timeout).await,
         // The server has not answered the question. The write gets its error too, or is void.
-        None if replicas.state() != Replication::Refused => Ok(None),
+        None if state() != Replication::Refused => Ok(None),
         None => {
             let text = format!(
                 "the server has a replica, and waiting for it would block {}",
@@ -138,8 +136,8 @@ async fn forward(
     }
 }
 
-/// As [`Solitude::on_unable`](crate::proto::Solitude::on_unable), for this `cause`. Returns whether
-/// writes are refused.
+/// As [`Replicas::on_unable`](crate::proto::replicas::Replicas::on_unable), for this `cause`.
+/// Returns whether writes are refused.
 pub(super) fn on_unable(
     endpoint: &Endpoint,
     cause: &str,
@@ -147,17 +145,17 @@ pub(super) fn on_unable(
     listing: Option<&Listing>,
 ) -> bool {
     let replicas = &endpoint.replicas;
-    replicas.automatic.set().forget();
-    replicas.telemetry.needs(0);
-    if replicas.solitude().on_unable(can_repair, listing, endpoint.now()) {
+    let is_unprotected = replicas.lock().on_unable(can_repair, listing, endpoint.now());
+    replicas.report(|| endpoint.address());
+    if is_unprotected {
         replicas.telemetry.unprotected(&endpoint.address(), cause);
     }
-    replicas.state() == Replication::Refused
+    replicas.lock().state() == Replication::Refused
 }
 
 /// Checks once more whether the server can confirm, because a proxy or an ACL may have changed.
 fn retry_in_background(endpoint: &Arc<Endpoint>) {
-    let Some(pool) = endpoint.replicas.background_pool().and_then(Weak::upgrade) else { return };
+    let Some(pool) = endpoint.replicas.background_pool() else { return };
     let timeout = endpoint.timeouts().response;
     let retry = async move {
         _ = pool.execute(&nothing(timeout), Call::default(), timeout).await;
@@ -167,38 +165,36 @@ fn retry_in_background(endpoint: &Arc<Endpoint>) {
 
 /// Reads the record. A client that cannot wait keeps none, and goes by the present list.
 async fn look(connection: &dyn Connection, endpoint: &Arc<Endpoint>) -> Result<(), BackendError> {
-    let replicas = &endpoint.replicas;
-    if replicas.commands_pool().is_some() {
-        return ReplicaKeeper::of(endpoint, Confirm::AUTOMATIC)
-            .update(connection, Waited::default())
-            .await;
+    if endpoint.replicas.commands_pool().is_some() {
+        return endpoint.revise(connection).await;
     }
-    let Ok(listing) = ask(connection, endpoint).await? else {
-        replicas.solitude().doubt();
+    let Some(look) = ask(connection, endpoint).await? else {
+        endpoint.replicas.lock().doubt();
         return Ok(());
     };
     let cause = "the client has only a connection or a pool of your own, which WAIT would block";
-    on_unable(endpoint, cause, true, listing.as_ref());
+    on_unable(endpoint, cause, true, look.listing.as_ref());
     Ok(())
 }
 
-/// Asks for the replicas in a round trip of its own. Returns `None` if the server does not tell.
+/// Takes a plain look in a round trip of its own. Returns `None` if the replies prove nothing.
 pub(super) async fn ask(
     connection: &dyn Connection,
     endpoint: &Arc<Endpoint>,
-) -> Result<Result<Option<Listing>, Inconclusive>, BackendError> {
-    let replicas = &endpoint.replicas;
+) -> Result<Option<Look>, BackendError> {
     // With a stated command set, no probe has shown whether a proxy ends the connection at this.
     let is_untried = !endpoint.last_opened().0.is_detected();
     let is_irreplaceable = matches!(&endpoint.source, Source::Given(it) if !it.reconnects());
-    if !replicas.may_list() || (is_untried && is_irreplaceable) {
-        return Ok(Ok(None));
+    if !endpoint.replicas.lock().may_list() || (is_untried && is_irreplaceable) {
+        return Ok(Some(Look::default()));
     }
-    let batch = vec![dialect::query_listing()];
+    let (batch, at) =
+        (endpoint.look_query(Confirm::AUTOMATIC, LookForm::Plain, true), endpoint.now());
     let replies = connection.send_batch(batch, endpoint.timeouts().response).await;
-    if is_untried && replicas.state() == Replication::Unknown {
-        replicas.listing_hangups.record(replies.as_ref().is_err_and(BackendError::is_hangup));
+    let mut machine = endpoint.replicas.lock();
+    if is_untried && machine.state() == Replication::Unknown {
+        machine.listing_hangups.record(replies.as_ref().is_err_and(BackendError::is_hangup));
     }
-    let replies = replies.map_err(BackendError::into_unsent)?;
-    Ok(replicas.parse_listing(&replies))
+    drop(machine);
+    Ok(endpoint.parse_look(&replies.map_err(BackendError::into_unsent)?, LookForm::Plain, at))
 }

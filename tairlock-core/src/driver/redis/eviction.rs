@@ -12,14 +12,19 @@ use crate::{
 };
 
 impl Endpoint {
-    /// Returns whether the server's eviction counts. A proxy may answer for any of its shards.
+    /// Returns whether the server's eviction counts. It does wherever `INFO` may be asked.
     pub(super) fn watches_eviction(&self) -> bool {
-        !self.settings.accepts_eviction && self.replicas.may_list()
+        !self.settings.accepts_eviction && self.replicas.lock().may_list()
     }
 
     /// Returns whether a pipeline that is sent `now` must ask about eviction.
     pub(super) fn asks_eviction(&self, now: Timestamp) -> bool {
-        self.watches_eviction() && lock(&self.eviction).is_due(now, self.replicas.has_listed())
+        let has_listed = self.replicas.lock().has_listed();
+        self.watches_eviction() && lock(&self.eviction).is_due(now, has_listed)
+    }
+
+    pub(super) fn can_evict(&self) -> bool {
+        lock(&self.eviction).can_evict()
     }
 
     /// Takes the `replies` to a [`dialect::query_eviction`] that was sent at `asked_at`.

@@ -13,7 +13,10 @@ pub(super) enum Peer {
     Unknown,
     /// One server. Only a proxy can exchange it for another.
     Server(ServerId),
-    /// A proxy that composes its own reply, passes on that of any shard, or closes the connection.
+    /// A proxy that composes its own reply, or a server that names no process or replication ID, as
+    /// Kvrocks does. A switch to another server would go unnoticed.
+    Unnamed,
+    /// A proxy that passes on the reply of any shard, or closes the connection.
     Proxy,
     /// The server lacks the command, or the user may not run it.
     Hidden,
@@ -24,10 +27,9 @@ impl Peer {
     pub(super) fn of(replies: &[Reply]) -> Self {
         let mut others = replies.iter().skip(1).filter_map(|it| ServerId::parse(Some(it)).ok()?);
         match ServerId::parse(replies.first()) {
-            Ok(Some(id)) if id.is_complete() && !others.any(|it| it.is_other_than(&id)) => {
-                Self::Server(id)
-            }
-            Ok(Some(_)) => Self::Proxy,
+            Ok(Some(id)) if others.any(|it| it.is_other_than(&id)) => Self::Proxy,
+            Ok(Some(id)) if id.is_complete() => Self::Server(id),
+            Ok(Some(_)) => Self::Unnamed,
             Ok(None) => Self::Hidden,
             Err(_) => Self::Unknown,
         }
@@ -36,11 +38,6 @@ impl Peer {
     /// Returns whether it is a node of a cluster, if it has told.
     pub(super) const fn is_node(&self) -> Option<bool> {
         if let Self::Server(id) = self { Some(id.is_node()) } else { None }
-    }
-
-    /// Returns whether it is one server that tells nothing of its replication.
-    pub(super) const fn hides_term(&self) -> bool {
-        matches!(self, Self::Server(id) if !id.has_term())
     }
 
     /// Returns whether both are known to be the same process.
@@ -57,7 +54,9 @@ impl Peer {
                 "a proxy has led the connection to another server".to_owned()
             }
             (Self::Server(_), Err(error)) => format!("the server did not identify itself: {error}"),
-            (Self::Unknown | Self::Proxy, _) => "the server did not identify itself".to_owned(),
+            (Self::Unknown | Self::Unnamed | Self::Proxy, _) => {
+                "the server did not identify itself".to_owned()
+            }
         };
         let text = format!("the replicas that have acknowledged may lack the write: {cause}");
         Err(BackendError::ambiguous(BackendErrorKind::Unreachable, text))
@@ -92,11 +91,11 @@ mod tests {
     }
 
     #[test]
-    fn composed_or_varying_identity_is_a_proxy() {
-        assert_eq!(Peer::of(&[Reply::Bytes("run_id:a\r\n".into())]), Peer::Proxy);
-        assert_eq!(Peer::of(&[Reply::Array(Vec::new())]), Peer::Proxy);
+    fn composed_or_varying_identity_names_no_server() {
+        assert_eq!(Peer::of(&[Reply::Bytes("run_id:a\r\n".into())]), Peer::Unnamed);
+        assert_eq!(Peer::of(&[Reply::Array(Vec::new())]), Peer::Unnamed);
         assert_eq!(Peer::of(&[info("a", "1"), info("a", "1"), info("b", "2")]), Peer::Proxy);
-        assert!(Peer::Proxy.check(None).is_err());
+        assert!(Peer::Proxy.check(None).is_err() && Peer::Unnamed.check(None).is_err());
     }
 
     #[test]

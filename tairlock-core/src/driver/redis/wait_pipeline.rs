@@ -1,82 +1,68 @@
-//! [`WaitPipeline`]: a `WAIT`, and the order of the commands around it.
+//! The commands of a [`WaitRequest`], and their order.
 //!
 //! Valkey 9 never executes a command that arrives in two parts behind a `WAIT` that blocks. So
 //! either `WAIT` is the last command, or the whole pipeline fits into one packet.
 
-use std::time::Duration;
-
+use super::endpoint::Endpoint;
 use crate::{
-    dialect::{self, Batch, Reply},
-    proto::{Address, Census, Witness},
+    Key,
+    dialect::{self, Batch, LookForm, Reply},
+    proto::replicas::{Acks, Order, TOO_MANY_REPLICAS, WaitRequest},
+    time::Timestamp,
 };
 
-/// A wait for replicas, with the questions that say how many must acknowledge. They share one
-/// pipeline, so that all numbers are of the same replicas.
-pub(super) struct WaitPipeline {
-    pub(super) witness: Witness,
-    pub(super) awaited: u32,
-    pub(super) order: Order,
+/// Returns the commands of `request`. Its barrier lies beside `key`.
+pub(super) fn commands(
+    endpoint: &Endpoint,
+    request: WaitRequest,
+    key: &Key,
+    may_list: bool,
+) -> Batch {
+    let wait = dialect::wait_for(request.awaited, request.limit);
+    let role = if request.lists { dialect::role() } else { Batch::new() };
+    match request.order {
+        Order::WaitLast { look, has_barrier } => {
+            let look =
+                look.into_iter().flat_map(|of| endpoint.look_query(of, LookForm::Short, may_list));
+            let barrier = has_barrier.then(|| dialect::write_beside(key));
+            role.into_iter().chain(look).chain(barrier).chain(wait).collect()
+        }
+        Order::WaitFirst { takes_census } => {
+            let census = if takes_census { dialect::query_census() } else { Batch::new() };
+            wait.into_iter().chain(role).chain(census).collect()
+        }
+    }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Order {
-    /// `WAIT` comes last, so writes or the record's script may precede it.
-    ///
-    /// It must await all replicas, and can confirm with no fewer. Otherwise: `ROLE` lists one of two
-    /// replicas, the second connects during the `WAIT` and is promoted, and the first has confirmed
-    /// a write that the second lacks.
-    WaitLast,
-    /// `WAIT` comes first, so the answers behind it can excuse a replica that is missing.
-    WaitFirst { takes_census: bool },
-}
-
-/// The replies to a [`WaitPipeline`].
-pub(super) struct WaitReplies<'a> {
-    pub(super) acked: u32,
-    /// The replicas that `ROLE` lists; `None` if it hides them, or if no witness needs them.
-    pub(super) connected: Option<Vec<Address>>,
-    pub(super) census: Option<Census>,
-    /// As [`dialect::parse_expected_replicas`].
-    pub(super) expected: Option<u32>,
-    /// The replies to the commands that read the record, if there were any.
-    pub(super) look: &'a [Reply],
-}
-
-impl WaitPipeline {
-    /// Returns the commands of a wait of at most `limit`. Only [`Order::WaitLast`] has room for
-    /// the commands that `look` at the record.
-    pub(super) fn commands(&self, limit: Duration, look: Batch) -> Batch {
-        let wait = dialect::wait_for(self.awaited, limit);
-        let role = if self.asks_role() { dialect::role() } else { Batch::new() };
-        let parts = match self.order {
-            Order::WaitLast => [role, look, wait],
-            Order::WaitFirst { .. } if self.takes_census() => [wait, role, dialect::query_census()],
-            Order::WaitFirst { .. } => [wait, role, Batch::new()],
-        };
-        parts.into_iter().flatten().collect()
+/// Parses the `replies` to a `request` that was sent `at`. Returns `None` if the server has
+/// rejected the `WAIT`.
+pub(super) fn parse(
+    endpoint: &Endpoint,
+    request: WaitRequest,
+    replies: &[Reply],
+    at: Timestamp,
+) -> Option<Acks> {
+    let (wait, others) = match request.order {
+        Order::WaitLast { .. } => replies.split_last()?,
+        Order::WaitFirst { .. } => replies.split_first()?,
+    };
+    let acked =
+        dialect::parse_acks(std::slice::from_ref(wait)).filter(|it| *it < TOO_MANY_REPLICAS)?;
+    let (role, rest) = others.split_at_checked(request.lists.into())?;
+    let mut acks =
+        Acks { acked, links: role.first().and_then(dialect::parse_connected), ..Acks::default() };
+    match request.order {
+        Order::WaitLast { look, has_barrier } => {
+            let (replies, barrier) = rest.split_at(rest.len().checked_sub(has_barrier.into())?);
+            acks.look = look.and_then(|_| endpoint.parse_look(replies, LookForm::Short, at));
+            let has_record = acks.look.as_ref().is_some_and(|it| it.text > Some(String::new()));
+            acks.has_written = matches!(barrier, [Reply::Ok]) || (has_barrier && has_record);
+        }
+        Order::WaitFirst { takes_census: true } => {
+            acks.census = Some(dialect::parse_census(rest));
+            acks.known = dialect::parse_expected_replicas(rest);
+        }
+        Order::WaitFirst { .. } => {}
     }
-
-    /// Returns `None` if the server has rejected the `WAIT`.
-    pub(super) fn parse<'a>(&self, replies: &'a [Reply]) -> Option<WaitReplies<'a>> {
-        let (wait, others) = match self.order {
-            Order::WaitLast => replies.split_last()?,
-            Order::WaitFirst { .. } => replies.split_first()?,
-        };
-        let acked = dialect::parse_acks(std::slice::from_ref(wait))?;
-        let (role, rest) = others.split_at_checked(usize::from(self.asks_role()))?;
-        let connected = role.first().and_then(dialect::parse_connected);
-        let census = self.takes_census().then(|| dialect::parse_census(rest));
-        let expected =
-            self.takes_census().then(|| dialect::parse_expected_replicas(rest)).flatten();
-        let look = if self.order == Order::WaitLast { rest } else { &[] };
-        Some(WaitReplies { acked, connected, census, expected, look })
-    }
-
-    const fn asks_role(&self) -> bool {
-        !matches!(self.witness, Witness::Absent(_))
-    }
-
-    fn takes_census(&self) -> bool {
-        self.witness == Witness::Cluster && self.order == Order::WaitFirst { takes_census: true }
-    }
+    Some(acks)
 }

@@ -36,6 +36,7 @@ impl Outage {
             (_, None) => Self::None,
             // The caller gets such an error if it lasts. A campaign would report it anew with each of its acquires.
             (_, Some(error)) if error.has_unknown_cause() => return,
+            (_, Some(error)) if error.is_pause() => return,
             (Self::None, Some(_)) => Self::Since(now),
             (Self::Since(since), Some(error)) if now.since(*since) >= GRACE => {
                 Self::Due(error.clone())

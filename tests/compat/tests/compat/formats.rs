@@ -465,9 +465,10 @@ fn record_of_replicas_is_written() {
 
     servers.replica_mut(1).kill();
     for (lock, field) in &locks {
-        let record = record_of_replicas(servers.primary(), lock, field, 9);
+        let record = record_of_replicas(servers.primary(), lock, field, 11);
         assert_eq!(record[..5].join(" "), head);
-        let [lasted, seen, best, counters] = &record[5..] else { unreachable!() };
+        let [lasted, seen, best, counters, clocks, psyncs] = &record[5..] else { unreachable!() };
+        assert_eq!((clocks, psyncs), (&format!("-,{lasted}"), counters));
         assert!(lasted.parse::<u64>().expect("a number") <= 120_000);
         assert_shape(seen, MILLIS);
         let (syncs, connections) = counters.split_once(',').expect(counters);
@@ -496,16 +497,27 @@ fn stored_record_of_replicas_is_read() {
     let term = term(primary);
     let store = |text: &str| raw::<()>(primary, &["HSET", "tairlock:replicas", "needed", text]);
     let lock = |wait| client(primary).lock("k").ttl(TTL).wait(wait).acquire().map(drop);
-    for period in ["-", "- later words", "5000 1790000000000 1 - later words"] {
+    for period in [
+        "-",
+        "- later words",
+        "5000 1790000000000 1 - later words",
+        "5000 1790000000000 1 - -,5000 - later",
+    ] {
         store(&format!("2 {term} 10.0.0.7:6379,{replica} - - {period}"));
         let error = lock(Duration::ZERO).expect_err("a pause").to_string();
         assert!(error.contains("the replica 10.0.0.7:6379 is missing"), "{period}: {error}");
     }
 
     // The counters show that no replica has returned since, so this period has ended long ago.
-    store(&format!("2 {term} 10.0.0.7:6379,{replica} - - 5000 1790000000000 1 1,0"));
-    lock(Duration::from_secs(50)).expect("a lock");
-    assert_eq!(fields(primary, "tairlock:replicas")["needed"], format!("1 {term} {replica} - - -"));
+    // In format 8, a backup since then does not matter.
+    for counters in ["1,0", "0,0 -,5000 1,0"] {
+        store(&format!("2 {term} 10.0.0.7:6379,{replica} - - 5000 1790000000000 1 {counters}"));
+        lock(Duration::from_secs(50)).expect("a lock");
+        assert_eq!(
+            fields(primary, "tairlock:replicas")["needed"],
+            format!("1 {term} {replica} - - -")
+        );
+    }
 }
 
 /// It has its own servers, because an earlier client may still count the replica in the background.

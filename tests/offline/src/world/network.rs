@@ -360,13 +360,13 @@ impl Link {
 
     /// Sends `wait` unless the replica was given up, and judges it by the remembered number.
     async fn wait_by_default(&self, wait: Op, confirm: Confirm, timeout: Duration) -> Reply {
-        if server(self.0.server, |it| it.look(confirm, None).needed()) == 0 {
+        if server(self.0.server, |it| it.needs_no_replica(confirm)) {
             return Ok(Response::Replicated);
         }
         let began = now();
         Ok(match self.exchange(wait, timeout).await? {
             Response::AckedReplicas(acked) => {
-                server(self.0.server, |it| it.judge(confirm, acked, now() - began))
+                server(self.0.server, |it| it.judge(confirm, acked, began))
             }
             other => other,
         })

@@ -4,13 +4,12 @@ use std::{cell::RefCell, collections::VecDeque, fmt, rc::Rc, time::Duration};
 
 use tairlock::{BackendError, Confirm};
 use tairlock_core::{
-    error::shortfall::Shortfall,
     memory::Store,
     op::{EnterMode, Op, PubSubChannel, Response},
     options::confirm::timeout_of,
     proto::{
-        Address, Invalidation,
-        replica_set::{self, Counters, Listing, Look, ReplicaSet},
+        Invalidation,
+        replicas::{ConnectionFacts, Listing, ReplicaWait, Replicas},
     },
     time::Timestamp,
 };
@@ -55,8 +54,8 @@ pub struct Server {
     pub(super) crashes: u64,
     /// The states of the store, each with the time at which the replica has it. It has the first one already.
     replica: VecDeque<(Duration, Store)>,
-    /// The number of replicas that the default confirmation needs, once a client has asked.
-    remembered: Option<ReplicaSet>,
+    /// What the clients with the default confirmation know about that replica.
+    machine: Replicas,
     listeners: Vec<(PubSubChannel, Link)>,
     /// The listener that has sent the present request.
     tracking: Option<u64>,
@@ -118,7 +117,7 @@ impl Server {
     pub fn fail_over(&mut self, downtime: Duration) {
         self.crash(downtime);
         self.is_replaced = false;
-        self.remembered = None;
+        self.machine = Replicas::default();
         let received = self.replica.drain(..).rfind(|(at, _)| *at <= now());
         self.store = received.expect("a replica").1;
         self.replicate();
@@ -128,49 +127,25 @@ impl Server {
         !self.replica.is_empty()
     }
 
-    /// Lets the number of the default `confirm` learn from the present replica, and from a wait
-    /// that has just ended with these acknowledgements and this length.
-    pub(super) fn look(&mut self, confirm: Confirm, wait: Option<(u32, Duration)>) -> &ReplicaSet {
-        let (acked, waited) = wait.unzip();
-        let look = Look {
-            at: Timestamp::default() + now(),
-            listing: Some(self.listing()),
-            acked,
-            waited: waited.unwrap_or_default(),
-            ..Look::default()
-        };
-        let set = self.remembered.get_or_insert_with(|| ReplicaSet::new(confirm));
-        // Each new connection reaches this server, so it always passes the check of a primary.
-        if let Some(proposal) = set.propose(&look) {
-            set.adopt(look, proposal.fallen.unwrap_or(proposal.record), Ok(()));
-        }
-        set
+    /// Returns whether the default `confirm` has given the replica up, and that is still away.
+    pub(super) fn needs_no_replica(&mut self, confirm: Confirm) -> bool {
+        self.is_replica_away() && self.machine.remembered(confirm) == Some(0)
     }
 
-    /// Judges a write by the default, which `acked` replicas have after it has `waited`.
-    pub(super) fn judge(&mut self, confirm: Confirm, acked: u32, waited: Duration) -> Response {
-        let set = self.look(confirm, Some((acked, waited)));
-        if acked >= set.needed() {
-            return Response::Replicated;
-        }
-        let cause = set.explain(Shortfall::Replicas, Timestamp::default() + now());
-        Response::NotReplicated { acked, required: set.needed(), may_remain: false, cause }
+    /// Judges a write by the default, which was sent at `began`, and which `acked` replicas have.
+    ///
+    /// A replica that is away has no link, so that a grace period runs although no client watches
+    /// it in the background.
+    pub(super) fn judge(&mut self, confirm: Confirm, acked: u32, began: Duration) -> Response {
+        let listing = Listing::simulated((!self.is_replica_away()).into(), 1);
+        let [began, now] = [began, now()].map(|it| Timestamp::default() + it);
+        let connection = ConnectionFacts { is_node: Some(false), ..ConnectionFacts::default() };
+        let wait = ReplicaWait::new(&self.machine, confirm, connection, Some(began), began);
+        wait.simulate(&mut self.machine, &listing, acked, now)
     }
 
-    /// Returns what the server tells about its replica. One that is away has no link, so that a
-    /// grace period runs although no client watches it in the background.
-    fn listing(&self) -> Listing {
-        let is_away = self.is_replaced || now() < self.replica_paused_until;
-        let address = Address::new("replica", 6379);
-        let link = (!is_away).then_some(replica_set::Link { address, is_online: true, offset: 1 });
-        let counters = Counters {
-            syncs: 1,
-            departures: is_away.into(),
-            has_had_replica: true,
-            ..Counters::default()
-        };
-        let links = link.into_iter().collect();
-        Listing { has_backlog: true, links, counters: Some(counters), ..Listing::default() }
+    fn is_replica_away(&self) -> bool {
+        self.is_replaced || now() < self.replica_paused_until
     }
 
     /// Answers a request of `link`. Returns the reply, and the time at which it leaves.

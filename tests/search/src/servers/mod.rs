@@ -79,6 +79,8 @@ pub struct Servers {
     pub task_delay: Option<Duration>,
     /// The number of `WAIT`s so far.
     pub waits: usize,
+    /// The number of `INFO`s so far.
+    pub infos: usize,
     seed: u64,
 }
 
@@ -110,6 +112,11 @@ impl Servers {
             self.sockets.push(Socket { node, is_open: true, on_push, ..Socket::default() });
             self.sockets.len() - 1
         })
+    }
+
+    #[cfg(test)]
+    pub fn open_sockets(&self) -> usize {
+        self.sockets.iter().filter(|it| it.is_open).count()
     }
 
     pub fn close(&mut self, mut is_closed: impl FnMut(&Socket) -> bool) {
@@ -172,6 +179,7 @@ impl Servers {
         let (time, accepted) =
             (Drift::default().now().since(Timestamp::default()), self.sockets.len());
         let hides_replicas = self.hides_replicas;
+        self.infos += usize::from(name == "INFO");
         match name {
             "PING" => Resp::Status("PONG".into()),
             "TIME" => {

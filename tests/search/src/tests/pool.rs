@@ -152,3 +152,99 @@ fn confirmed_calls_join_a_task_that_is_about_to_start_and_pass_a_late_one() {
         assert_eq!(granted, 1, "only the first call waits for that task");
     });
 }
+
+/// Starts callers that each take a lock of their own every 4 s, one after the other.
+fn keep_calling(client: &Client, callers: u32) {
+    for number in 0..callers {
+        let client = client.clone();
+        drop(spawn(async move {
+            sleep(ms(4_000) / callers * number).await;
+            loop {
+                _ = join(client.lock(number.to_string()).acquire().map(drop), sleep(ms(4_000)))
+                    .await;
+            }
+        }));
+    }
+}
+
+/// Each refused caller opened a connection, until `maxclients` kept the replica out.
+#[test]
+fn pause_opens_no_further_connection() {
+    for hides_replicas in [false, true] {
+        simulate(0, async move {
+            Servers::start(0, 1, 1);
+            with(|it| it.hides_replicas = hides_replicas);
+            keep_calling(&Setup::URL_ALONE.connect(0).await, 8);
+            sleep(ms(10_000)).await;
+            let before = with(|it| it.open_sockets());
+            with(|it| it.primary().replicas.clear());
+            let mut counts = Vec::new();
+            for _ in 0..500 {
+                sleep(ms(100)).await;
+                counts.push(with(|it| it.open_sockets()));
+            }
+            // The check of the primary has a connection for one round trip.
+            let further = counts.iter().filter(|it| **it > before).count();
+            assert!(
+                further <= 5 && counts.iter().all(|it| *it <= before + 1),
+                "{before}: {counts:?}"
+            );
+        });
+    }
+}
+
+#[test]
+fn connections_of_a_burst_close_in_a_pause_or_after_an_idle_minute() {
+    for is_pause in [false, true] {
+        simulate(0, async move {
+            Servers::start(0, 1, 1);
+            let client = Setup::URL_ALONE.connect(0).await;
+            let every = |micros| (0..WRITES).map(move |it| Duration::from_micros(micros) * it);
+            for _ in 0..3 {
+                acquire_after(&client, every(200)).await;
+            }
+            let open = async |time| {
+                sleep(ms(time)).await;
+                with(|it| it.open_sockets())
+            };
+            let burst = open(0).await;
+            if is_pause {
+                with(|it| it.primary().replicas.clear());
+                client.lock("job").acquire().await.unwrap_err();
+                assert_eq!(open(10).await, burst - 7, "one of eight stays");
+            } else {
+                assert_eq!([open(59_000).await, open(2_000).await], [burst, burst - 8]);
+                _ = client.lock("job").try_acquire().await.unwrap().unwrap();
+            }
+        });
+    }
+}
+
+#[test]
+fn burst_asks_each_question_once() {
+    simulate(0, async {
+        Servers::start(0, 1, 0);
+        let client = Setup::URL_ALONE.connect(0).await;
+        acquire_after(&client, [Duration::ZERO].into_iter()).await;
+        sleep(ms(1_100)).await;
+        with(|it| it.infos = 0);
+        acquire_after(&client, (0..200).map(|_| Duration::ZERO)).await;
+        assert_eq!(with(|it| it.infos), 1);
+    });
+}
+
+#[test]
+fn burst_sees_a_new_replica_although_the_caller_that_asks_is_not_polled() {
+    simulate(0, async {
+        Servers::start(0, 1, 0);
+        let client = Setup::URL_ALONE.connect(0).await;
+        acquire_after(&client, [Duration::ZERO].into_iter()).await;
+        with(|it| it.primary().attach_replicas(1));
+        with(|it| it.primary().replicas[0].pause(ms(30_000)));
+        sleep(ms(1_100)).await;
+        let lock = client.lock("asks");
+        let mut asks = pin!(lock.acquire());
+        assert!(asks.as_mut().now_or_never().is_none());
+        assert_eq!(acquire_after(&client, (0..50).map(|_| Duration::ZERO)).await.1, 0);
+    });
+}

@@ -29,14 +29,21 @@ fn only_renewals_acked_by_replica_count(driver: &dyn Driver) {
         assert!(proxy.wait_for("WAIT 1 300", 2, HANG_TIMEOUT), "renewed: {:?}", proxy.texts());
         assert!(guard.lease().is_held());
 
+        let mut cli = deployment.primary().cli();
+        redis::cmd("CONFIG")
+            .arg(&["SET", "notify-keyspace-events", "Egx"])
+            .exec(&mut cli)
+            .expect("events");
+        let mut ends = cli.as_pubsub();
+        ends.subscribe(&["__keyevent@0__:del", "__keyevent@0__:expired"]).expect("SUBSCRIBE");
         deployment.link(0).stall();
         let lost = guard.lease().wait_lost(HANG_TIMEOUT);
         assert_eq!(lost, Some(LossReason::Unreachable));
         // The server had every renewal and would keep the key, so the client releases it.
         wait_until("the key is gone", || !exists(deployment.primary(), "k"));
-        let stats: String =
-            redis::cmd("INFO").arg("stats").query(&mut deployment.primary().cli()).expect("INFO");
-        assert!(stats.lines().any(|line| line == "expired_keys:0"), "{stats}");
+        let mut events = std::iter::repeat_with(|| ends.get_message().expect("an event"));
+        let end = events.find(|it| it.get_payload_bytes() == b"k").expect("the end of the key");
+        assert_eq!(end.get_channel_name(), "__keyevent@0__:del");
         deployment.link(0).mend();
         drop(take(&*client, &options).release());
     }

@@ -35,8 +35,14 @@ fn replica_has_every_result(server: fn() -> Builder) {
 
     deployment.link(0).stall();
     let hasty = || number_at(deployment.primary()).confirm(PATIENT.timeout(BRIEF)).timeout(BRIEF);
-    // Only a client that has not missed the replica yet writes before it waits.
-    for outcome in add_twice(hasty, 1) {
+    // Only a client that knows of no miss writes before it waits, and the record tells of the last one.
+    let unaware = || {
+        let forgotten =
+            redis::cmd("DEL").arg("tairlock:replicas").exec(&mut deployment.primary().cli());
+        forgotten.expect("DEL");
+        hasty()
+    };
+    for outcome in add_twice(unaware, 1) {
         assert!(matches!(outcome, Err(Error::MaybeCommitted { .. })), "{outcome:?}");
     }
     // The connections of a new client have written nothing, which a Valkey would confirm at once.

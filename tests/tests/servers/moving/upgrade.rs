@@ -79,8 +79,11 @@ fn skip_pause(client: &dyn TestClient, primary: &Server) {
     wait_until("the pause ends", || {
         let record: String = cli.hget("tairlock:replicas", "needed").expect("a record");
         let mut words: Vec<_> = record.split(' ').collect();
-        if let [_, _, _, _, _, lasted, _, ..] = &mut words[..] {
-            *lasted = "3600000";
+        if let [_, _, _, _, _, _, _, _, _, clocks, _] = &mut words[..] {
+            let clocks_of_an_hour =
+                clocks.split(',').map(|it| if it == "-" { it } else { "3600000" });
+            let clocks_of_an_hour = clocks_of_an_hour.collect::<Vec<_>>().join(",");
+            words[9] = &clocks_of_an_hour;
             cli.hset::<_, _, _, ()>("tairlock:replicas", "needed", words.join(" ")).expect("HSET");
         }
         client.try_acquire(&free).is_ok()

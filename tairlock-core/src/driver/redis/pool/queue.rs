@@ -35,6 +35,8 @@ pub(super) enum Kind {
     Confirmed(Confirm, Duration),
     /// The same for writes with [`Patience`](crate::op::Patience), which may keep their connection for seconds.
     Patient(Confirm, Duration),
+    /// A wait in the background, which follows no write of a caller.
+    Duty(Confirm),
     Batch,
 }
 
@@ -47,6 +49,9 @@ impl Kind {
 impl Work {
     pub(super) fn kind(&self) -> Kind {
         match self {
+            Self::Op(Op::Confirmed(op), _) if matches!(op.op, Op::WaitReplicas { .. }) => {
+                Kind::Duty(op.confirm)
+            }
             Self::Op(Op::Confirmed(op), _) if op.patience.is_some() => {
                 Kind::Patient(op.confirm, op.each)
             }
