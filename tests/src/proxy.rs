@@ -141,10 +141,19 @@ impl Proxy {
     ///
     /// An `INFO replication` that has joined a pipeline after the opening is left out, because it
     /// depends on the time. [`count`](Self::count) and faults see it if they name it. The same
-    /// holds for `INFO memory` and `INFO stats`, also in the opening.
+    /// holds for `INFO memory`, `INFO stats` and the `HMGET` of the replicas' record, also in the opening.
     #[must_use]
     pub fn commands(&self) -> Vec<Command> {
         self.shared.lock().record.commands.clone()
+    }
+
+    /// As [`commands`](Self::commands), with those that depend on the time.
+    #[must_use]
+    pub fn all_commands(&self) -> Vec<Command> {
+        let record = &self.shared.lock().record;
+        let mut all = [&record.commands[..], &record.routine].concat();
+        all.sort_by_key(|it| it.at);
+        all
     }
 
     /// The commands as text, `"SET k v"`, for assertions.

@@ -134,6 +134,7 @@ fn claim_has_a_write_to_wait_for(driver: &dyn Driver) {
     let holder = crate::patient(driver, Endpoint::Url(pair.servers.primary().url()));
     let permit = lock("permit").part(Part::Permits { of: 1, count: 1 });
     for lock in [lock("plain"), lock("fenced").fenced(), lock("writer").part(Part::Write), permit] {
+        pair.servers.link(0).mend();
         let guard = take(&*holder, &lock);
         std::thread::scope(|scope| {
             scope.spawn(|| assert_not_replicated(&*pair.client, &lock));

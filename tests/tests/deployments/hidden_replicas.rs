@@ -60,8 +60,8 @@ fn doctor_counts_hidden_replicas(driver: &dyn Driver) {
     for profile in [Profile::TairStandard, Profile::Azure, Profile::AzureManaged] {
         instance.shards[0].endpoint.set_profile(profile).expect("a profile");
         let low = report("1");
-        assert_eq!(low.worst(), Some(Severity::Warning), "{low}");
-        assert!(low.to_string().contains(COUNTED), "{low}");
+        assert!(low.is_sound(), "{low}");
+        assert!(low.to_string().contains("number of replicas is 2, and"), "{low}");
         let right = report("2");
         assert!(right.is_sound(), "{right}");
         let unset = report("unset");

@@ -30,7 +30,7 @@ for_either_driver!(
 );
 
 const QUICK_CHECK: &str = "WAIT 1 1";
-const CHECK: &str = "WAIT 1000";
+const CHECK: &str = "WAIT 1000 1";
 const ONE: Confirm = Confirm::replicas(1);
 
 fn client(driver: &dyn Driver, url: String, command_set: CommandSet) -> Box<dyn TestClient> {

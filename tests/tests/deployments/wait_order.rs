@@ -56,7 +56,7 @@ fn assert_order(proxies: &[Proxy], situation: &str) {
     let blocks = |command: &Command| command.is("WAIT") && !command.is("WAIT 0");
     let mut waits = 0;
     for proxy in proxies {
-        let mut commands = proxy.commands();
+        let mut commands = proxy.all_commands();
         commands.sort_by_key(|it| (it.connection, it.round_trip));
         let is_same =
             |a: &Command, b: &Command| (a.connection, a.round_trip) == (b.connection, b.round_trip);
@@ -117,7 +117,7 @@ fn questions_precede_the_wait(driver: &dyn Driver) {
     wait_until("a question in the pipeline of a wait", || {
         proxy.clear();
         call(&*client, "k");
-        let commands = proxy.commands();
+        let commands = proxy.all_commands();
         let trips = |words| {
             let named = commands.iter().filter(move |it| it.is(words));
             named.map(|it| (it.connection, it.round_trip))

@@ -293,12 +293,6 @@ impl Replicas {
         is_unprotected
     }
 
-    /// Returns whether the default cannot wait for replicas, as far as the last attempt has shown.
-    #[must_use]
-    pub const fn is_unable(&self) -> bool {
-        self.is_unable
-    }
-
     /// Records that the server has refused the question for now, as a former primary does.
     pub const fn doubt(&mut self) {
         self.state = Replication::Changed;

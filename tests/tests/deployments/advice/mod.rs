@@ -72,7 +72,8 @@ mod elected {
     rows! {
         no_minimum: Site::sentinels(durable, 2).confirming(Confirm::connected_of(2)),
             "while no replica is connected", follow;
-        slow_drop: Site::sentinels(durable, 2), "`repl-timeout` is 60", follow;
+        slow_drop: Site::sentinels(durable, 2).confirming(Confirm::connected_of(2)),
+            "`repl-timeout` is 60", follow;
         no_link: Site::sentinels(|| durable().password("pw"), 2).with_replica("masterauth former")
             .reconnected(), "no link to the primary", repair_link;
         refused_questions: Site::sentinels(durable, 2).with_sentinel_rules("-sentinel|sentinels"),
