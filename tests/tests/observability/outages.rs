@@ -124,9 +124,9 @@ fn pause_has_one_warning_two_gauges_and_an_alert() {
     for _ in 0..2 {
         assert_explains(&lock(Duration::ZERO).expect_err("a pause").to_string());
     }
+    let renewal = std::thread::spawn(move || held.extend(HANG_TIMEOUT * 2));
     let value = client.versioned::<u8>("paused:value").timeout(Duration::from_secs(2));
     assert_explains(&value.overwrite(&1).expect_err("a pause").to_string());
-    held.extend(HANG_TIMEOUT * 2).expect_err("a renewal that is not confirmed");
     client.check_health(HANG_TIMEOUT).expect("the instance stays ready");
     let during = expect("1", "1");
     let mut warnings = recorder::store().events[earlier..].to_vec();
@@ -136,6 +136,7 @@ fn pause_has_one_warning_two_gauges_and_an_alert() {
     assert_explains(&format!("{}; {}", warning.fields["cause"], warning.fields["remedy"]));
 
     skip_grace_period(servers.primary(), "needed");
+    renewal.join().expect("no panic").expect("a renewal that has waited without a warning");
     lock(HANG_TIMEOUT).expect("a lock");
     // The background task that has lowered the number may report it after the grant.
     wait_until("a lower number", || gauges()["tairlock_replicas_needed"] == "0");
