@@ -58,8 +58,11 @@ impl Run {
         Servers::start(scenario.seed, scenario.members, scenario.replicas);
         with(|it| (it.front, it.is_redis_70) = (scenario.front, scenario.is_redis_70));
         with(|it| it.hides_replicas = scenario.hides_replicas);
+        with(|it| {
+            (it.is_restricted, it.primary().memory) = (scenario.is_restricted, scenario.memory)
+        });
         let mut clients = Vec::new();
-        for number in 0..scenario.clients {
+        for number in 0..if scenario.is_short_lived { 0 } else { scenario.clients } {
             clients.push(scenario.setup.connect(scenario.seed << 8 | number as u64).await);
         }
         Self { scenario, clients, ledger: Ledger::default(), history: RefCell::default() }
@@ -76,7 +79,7 @@ impl Run {
 
     /// Opens connections and loads scripts while the server is fast, as a service has that has run for a while.
     async fn warm_up(self: &Rc<Self>) {
-        for client in 0..self.clients.len() {
+        for client in 0..self.scenario.clients {
             self.scenario.works.iter().for_each(|_| self.call(client, None));
             if self.scenario.has_leader {
                 self.spawn(async move |run| run.campaign(client).await);
@@ -92,7 +95,10 @@ impl Run {
         let work = self.scenario.works[work.unwrap_or(number) % self.scenario.works.len()];
         self.history.borrow_mut().calls.push(Call { began, end: None });
         self.spawn(async move |run| {
-            let end = Box::pin(run.instance(&run.clients[client]).call(work, number)).await;
+            let seed = run.scenario.seed << 8 ^ (number as u64 + 1) << 32;
+            let own = run.scenario.is_short_lived.then(|| run.scenario.setup.unconnected(seed).0);
+            let instance = run.instance(own.as_ref().unwrap_or_else(|| &run.clients[client]));
+            let end = Box::pin(instance.call(work, number)).await;
             let end = end.map(|()| now() - began).map_err(|error| format!("{work:?}: {error}"));
             if with(|it| it.is_traced) {
                 let (now, began) = (now().as_secs_f64(), began.as_secs_f64());
@@ -111,6 +117,9 @@ impl Run {
             if let Some(call) = run.history.borrow_mut().calls.get_mut(number) {
                 call.end = Some(end);
             }
+            if let Some(own) = own {
+                own.shutdown(ms(5_000)).await;
+            }
         });
     }
 
@@ -122,7 +131,7 @@ impl Run {
             let gap = exponential(&mut arrivals);
             sleep(Duration::from_micros((gap * 1e6) as u64) / self.scenario.rate).await;
             let (client, work) =
-                (arrivals.below(self.clients.len()), arrivals.below(self.scenario.works.len()));
+                (arrivals.below(self.scenario.clients), arrivals.below(self.scenario.works.len()));
             // The draws come first, so that the later calls are those of the control.
             if self.scenario.is_quiet_at(now()) {
                 continue;
@@ -142,7 +151,7 @@ impl Run {
     async fn burst(self: &Rc<Self>, trouble: Trouble) {
         sleep_until(trouble.at).await;
         for number in 0..(trouble.lasts * self.scenario.rate).as_secs() as usize {
-            self.call(number % self.clients.len(), None);
+            self.call(number % self.scenario.clients, None);
             sleep(Duration::from_micros(10)).await;
         }
     }
@@ -178,7 +187,7 @@ impl Run {
         else {
             return;
         };
-        if latency.rare > ms(100) {
+        if latency.rare > ms(100) || self.scenario.is_short_lived {
             return;
         }
         let bystander = Setup::PLAIN.connect(u64::MAX - 1).await;

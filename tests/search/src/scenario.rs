@@ -7,8 +7,8 @@ use tairlock_offline::random::Random;
 
 use crate::{
     client::Setup,
-    membership, ms,
-    servers::{Front, Latency},
+    hosting, membership, ms,
+    servers::{Front, Latency, Memory},
     trouble::{Fate, Kind, Trouble},
     work::Work,
 };
@@ -45,6 +45,12 @@ pub struct Scenario {
     pub hides_replicas: bool,
     pub front: Front,
     pub is_redis_70: bool,
+    /// The limit of a server under `volatile-lru`.
+    pub memory: Option<Memory>,
+    /// Whether the user has `+@all -@dangerous +info`.
+    pub is_restricted: bool,
+    /// Whether each call has a client of its own, as in a cron job.
+    pub is_short_lived: bool,
     pub latency: Latency,
     /// What a server can execute, as a multiple of the load; `None` has no limit.
     pub capacity: Option<f64>,
@@ -77,6 +83,9 @@ impl Scenario {
             hides_replicas: false,
             front: Front::Direct,
             is_redis_70: true,
+            memory: None,
+            is_restricted: false,
+            is_short_lived: false,
             latency: Latency::NEAR,
             capacity: None,
             clients: 2,
@@ -121,6 +130,7 @@ impl Scenario {
         scenario.draw_provider(&mut Random::new((seed % STREAM) ^ 1 << 62));
         scenario.draw_defaults(&mut Random::new((seed % STREAM) ^ 1 << 61));
         membership::draw(&mut Random::new((seed % STREAM) ^ 1 << 60), &mut scenario);
+        hosting::draw(&mut Random::new((seed % STREAM) ^ 1 << 59), &mut scenario);
         scenario
     }
 
@@ -295,13 +305,19 @@ impl Scenario {
     }
 
     /// Returns the time by which the effects of the troubles must have ended: 10 s after them, plus 1.5 times what the
-    /// spare capacity needs for their backlog. A replica that is lost for good adds one pause.
+    /// spare capacity needs for their backlog. A replica that is lost for good adds one pause, and an
+    /// eviction one TTL.
     pub fn recovery_deadline(&self) -> Duration {
         let end = self.troubles.iter().map(Trouble::end).max().unwrap_or(ONSET);
         let backlog: Duration = self.troubles.iter().map(|it| it.lasts).sum();
         let spare = self.capacity.map(|it| it - 1.0).filter(|&it| it > 0.0);
         let is_lost = self.troubles.iter().any(|it| matches!(it.kind, Kind::LostReplica(_)));
         let pause = if is_lost { self.grace() } else { Duration::ZERO };
-        end + pause + ms(10_000) + spare.map_or(Duration::ZERO, |it| backlog.mul_f64(1.5 / it))
+        let evicts = self.troubles.iter().any(|it| it.kind == Kind::Eviction);
+        let doubt = if evicts { self.ttl } else { Duration::ZERO };
+        end + pause
+            + doubt
+            + ms(10_000)
+            + spare.map_or(Duration::ZERO, |it| backlog.mul_f64(1.5 / it))
     }
 }

@@ -48,6 +48,8 @@ pub enum Kind {
     Silence,
     /// As many calls as its duration has arrive at once.
     Burst,
+    /// A cache fills the server at once, which then evicts all keys with an expiry twice a second.
+    Eviction,
     PausedReplica,
     DeadReplica,
     LaggingReplica(Duration),
@@ -210,6 +212,13 @@ impl Trouble {
             Kind::Quiet(true) => {
                 close();
                 self.on_nodes(|it| it.closed_until = it.closed_until.max(end));
+            }
+            Kind::Eviction => {
+                sleep(with(|it| it.primary().memory.as_mut().expect("a limit").fill())).await;
+                while now() < end {
+                    with(Servers::evict);
+                    sleep(ms(500)).await;
+                }
             }
             Kind::NewReplica => with(|it| it.primary().attach_replica(self.lasts)),
             Kind::LostReplica(loss) => loss.play().await,

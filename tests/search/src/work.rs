@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tairlock::{Client, Election, Error, Lease, Lock, Once, Values, Versioned};
+use tairlock::{Client, Election, Error, Expiry, Lease, Lock, Once, Values, Versioned};
 use tairlock_offline::world::sleep;
 
 use crate::{ledger::Ledger, ms, scenario::Scenario};
@@ -161,7 +161,8 @@ impl Instance<'_> {
             Ok(())
         };
         let once = self.scenario.with_ttl(self.client.once(order), Once::ttl);
-        let once = once.keep(std::time::Duration::from_secs(24 * 60 * 60));
+        // A server that can evict gets only records without an expiry.
+        let once = once.keep(self.scenario.memory.map_or(ms(86_400_000), |_| Expiry::LONGEST));
         let once = crate::retrying::retrying!(once);
         once.wait(self.scenario.wait).run(charge).await
     }

@@ -30,6 +30,10 @@ impl Entry {
         }
     }
 
+    pub const fn expires(&self) -> bool {
+        self.expiry.is_some()
+    }
+
     /// Executes the command `name`, whose `words` follow the key.
     pub fn execute(&mut self, name: &str, words: &[Bytes], now: i64) -> Resp {
         let exists = !self.fields.is_empty();

@@ -3,6 +3,7 @@
 mod entry;
 mod latency;
 mod lua;
+mod memory;
 mod node;
 mod replica;
 mod resp;
@@ -17,6 +18,7 @@ use tairlock_offline::world::{Drift, now, sleep, spawn};
 use self::resp::{Bytes, Resp};
 pub use self::{
     latency::Latency,
+    memory::Memory,
     node::{Node, Refusal},
     replica::Replica,
 };
@@ -69,6 +71,8 @@ pub struct Servers {
     /// Whether `INFO` shows nothing of the replication but the role, as on Tair and Azure. That
     /// `ROLE` then lists no replica either is inferred.
     pub hides_replicas: bool,
+    /// Whether the user has `+@all -@dangerous +info`.
+    pub is_restricted: bool,
     pub latency: Latency,
     /// The time that a command on keys takes.
     pub cost: Duration,
@@ -151,6 +155,15 @@ impl Servers {
         self.sockets.iter_mut().for_each(|it| (it.node, it.awaited) = (self.addresses[0], 0));
     }
 
+    /// Makes the primary evict all keys with an expiry, and some of the cache's.
+    pub fn evict(&mut self) {
+        for key in self.primary().evict() {
+            for tracker in self.primary().trackers.remove(&key).unwrap_or_default() {
+                self.push(tracker, PushKind::Invalidate, std::slice::from_ref(&key));
+            }
+        }
+    }
+
     fn node_of(&mut self, socket: usize) -> &mut Node {
         &mut self.nodes[self.sockets[socket].node]
     }
@@ -192,6 +205,9 @@ impl Servers {
             "CLIENT" => Resp::ok(),
             "DELIFEQ" if self.is_redis_70 => Resp::unknown_command(name),
             "COMMAND" => Resp::List(words[2..].iter().map(|it| self.describe(it)).collect()),
+            "ROLE" if self.is_restricted => {
+                Resp::error("NOPERM User app has no permissions to run the 'role' command")
+            }
             "ROLE" => self.node_of(socket).role(hides_replicas),
             "INFO" if self.front == Front::EchoingProxy => Resp::text(
                 "# Server\r\nproxy_run_id:1\r\n# Replication\r\nrole:master\r\nconnected_slaves:1\r\n",

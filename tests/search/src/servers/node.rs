@@ -10,6 +10,7 @@ use tairlock_offline::world::now;
 
 use super::{
     entry::{Entry, is_write},
+    memory::Memory,
     replica::Replica,
     resp::{Bytes, Resp},
 };
@@ -32,6 +33,8 @@ pub struct Node {
     pub closed_until: Duration,
     /// A refusal, and its end.
     pub refusal: Option<(Refusal, Duration)>,
+    /// `None` is a server that shows no policy.
+    pub memory: Option<Memory>,
     restarts: u32,
     /// The start of its process; `None` if that was long before the run.
     started: Option<Duration>,
@@ -90,6 +93,19 @@ impl Node {
         self.started = Some(back_at);
         self.syncs = self.replicas.len() as u32;
         self.scripts.clear();
+        self.memory = self.memory.map(Memory::restarted);
+    }
+
+    /// Evicts all keys with an expiry, and returns them.
+    pub(super) fn evict(&mut self) -> Vec<Bytes> {
+        let expiring = self.keys.iter().filter(|(_, it)| it.expires());
+        let mut evicted: Vec<_> = expiring.map(|(key, _)| key.clone()).collect();
+        evicted.sort_unstable();
+        for key in &evicted {
+            self.on_key("DEL", std::slice::from_ref(key), 0);
+        }
+        self.memory.as_mut().expect("a limit").evicted += 1 + evicted.len() as u64;
+        evicted
     }
 
     /// Detaches all replicas but the most advanced one.
@@ -103,7 +119,8 @@ impl Node {
         let mut replica = self.replicas.pop()?;
         replica.catch_up();
         let Replica { keys, offset, started, .. } = replica;
-        Some(Self { keys, offset, started, former_term: self.term, ..Self::new(term) })
+        let (memory, former_term) = (self.memory.map(Memory::restarted), self.term);
+        Some(Self { keys, offset, started, memory, former_term, ..Self::new(term) })
     }
 
     /// Queues work that takes `cost`, and returns its end. It is done even if its caller gives up.
@@ -160,6 +177,10 @@ impl Node {
         if is_wanted("stats") {
             _ = write!(text, "# Stats\r\ntotal_connections_received:{accepted}\r\n");
             _ = write!(text, "sync_full:{syncs}\r\nsync_partial_ok:0\r\n");
+            _ = write!(text, "evicted_keys:{}\r\n", self.memory.map_or(0, |it| it.evicted));
+        }
+        if let Some(memory) = self.memory.filter(|_| is_wanted("memory")) {
+            text += &memory.info();
         }
         if is_wanted("replication") {
             _ = write!(text, "# Replication\r\nrole:{}\r\n", self.role_name());

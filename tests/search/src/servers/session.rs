@@ -45,6 +45,8 @@ impl Session {
         let is_opening = commands.iter().any(|it| it[0] == b"COMMAND");
         // `EXISTS` is a part of the release before it.
         let requests = commands.iter().filter(|it| has_keys(it) && it[0] != b"EXISTS");
+        // The read of the replicas' record weighs as little as the `INFO` that it follows.
+        let requests = requests.filter(|it| it[0] != b"HMGET" || !it[1].ends_with(b":replicas"));
         let count = if is_opening { 1 } else { requests.count() };
         let turn = with(|it| {
             let (arrival, cost) = (now() + it.latency.one_way(), it.cost * count as u32);

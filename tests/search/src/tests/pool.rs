@@ -207,13 +207,13 @@ fn connections_of_a_burst_close_in_a_pause_or_after_an_idle_minute() {
                 sleep(ms(time)).await;
                 with(|it| it.open_sockets())
             };
-            let burst = open(0).await;
+            let burst = open(100).await;
             if is_pause {
                 with(|it| it.primary().replicas.clear());
                 client.lock("job").acquire().await.unwrap_err();
                 assert_eq!(open(10).await, burst - 7, "one of eight stays");
             } else {
-                assert_eq!([open(59_000).await, open(2_000).await], [burst, burst - 8]);
+                assert_eq!([open(58_000).await, open(3_000).await], [burst, burst - 8]);
                 _ = client.lock("job").try_acquire().await.unwrap().unwrap();
             }
         });
