@@ -47,6 +47,7 @@ pub fn test_servers() -> Vec<(&'static str, TestServer)> {
         ("quorum of valkey 9.1 resp3", TestServer::quorum(Server::valkey9, Resp3)),
         ("sentinels of redis 7.0", TestServer::sentinels(Server::redis7, Resp2)),
         ("sentinels of valkey 9.1 resp3", TestServer::sentinels(Server::valkey9, Resp3)),
+        ("valkey 9.1 as hosted", TestServer::managed(Server::valkey9)),
     ]
 }
 

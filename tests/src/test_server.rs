@@ -58,6 +58,8 @@ enum DeploymentKind {
     Cluster,
     Sentinels,
     Replicated,
+    /// The same with a memory limit and a restricted user.
+    Managed,
     Quorum,
     Twemproxy,
     /// A stand-in, which starts servers of its own choice.
@@ -137,6 +139,13 @@ impl TestServer {
         Self::lazy(DeploymentKind::Replicated, start, protocol)
     }
 
+    /// A primary and its replica with a provider's settings: a memory limit under `volatile-lru`, few
+    /// connections, and a user without dangerous commands.
+    #[must_use]
+    pub fn managed(start: fn() -> Builder) -> Self {
+        Self::lazy(DeploymentKind::Managed, start, Protocol::Resp2)
+    }
+
     /// A quorum of three.
     #[must_use]
     pub fn quorum(start: fn() -> Builder, protocol: Protocol) -> Self {
@@ -187,6 +196,16 @@ impl TestServer {
     #[must_use]
     pub fn is_quorum(&self) -> bool {
         matches!(self, Self::Real(real) if matches!(real.kind, DeploymentKind::Quorum))
+    }
+
+    /// Whether its settings may let it evict, so that only a client that accepts this gets records.
+    #[must_use]
+    pub fn may_evict(&self) -> bool {
+        match self {
+            Self::Memory(_) => false,
+            Self::Real(real) => matches!(real.kind, DeploymentKind::Managed),
+            Self::Own(_) => true,
+        }
     }
 
     /// The confirmation that its clients state.
@@ -370,8 +389,12 @@ impl LazyServers {
                 let inspection = inspect_connection(&deployment.servers()[0]);
                 (Running::Sentinels(deployment), vec![inspection])
             }
-            DeploymentKind::Replicated => {
-                let deployment = Replicated::start(self.start, 1);
+            DeploymentKind::Replicated | DeploymentKind::Managed => {
+                let start = || match self.kind {
+                    DeploymentKind::Managed => (self.start)().managed(),
+                    _ => (self.start)(),
+                };
+                let deployment = Replicated::start(start, 1);
                 let deployment = deployment.unwrap_or_else(|error| panic!("{error}"));
                 let inspection = inspect_connection(deployment.primary());
                 (Running::Replicated(deployment), vec![inspection])
@@ -406,6 +429,9 @@ impl LazyServers {
         match running {
             Running::Replicated(_) if let [proxy] = &proxies[..] => {
                 Endpoint::Url(proxy.url() + query)
+            }
+            Running::Replicated(deployment) if matches!(self.kind, DeploymentKind::Managed) => {
+                Endpoint::Url(Builder::as_managed_user(&deployment.primary().url()))
             }
             Running::Quorum(_) if !proxies.is_empty() => {
                 Endpoint::Quorum(proxies.iter().map(|proxy| proxy.url() + query).collect())

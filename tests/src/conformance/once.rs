@@ -19,6 +19,15 @@ const HOUR: Duration = Duration::from_secs(3_600);
 /// The error of a body.
 const DECLINED: Error = Error::NoDefaultClient;
 
+/// A server that can evict gets a record only from a client that accepts its loss.
+fn config(context: Context<'_>) -> Config {
+    Config { accepts_eviction: context.test_server.may_evict(), ..Config::default() }
+}
+
+fn connect(context: Context<'_>) -> Box<dyn TestClient> {
+    context.client_with(&config(context))
+}
+
 fn run(client: &dyn TestClient, options: &OnceOptions, result: &str) -> Result<String, Error> {
     let ran = client.once(options, &mut |_| Ok(result.into()))?;
     Ok(ran.map_or("skipped".to_owned(), |bytes| String::from_utf8(bytes).expect("text")))
@@ -35,7 +44,7 @@ fn lifetime_of_record(context: Context<'_>) -> Duration {
 }
 
 pub(super) fn stores_its_result_for_keep(context: Context<'_>) {
-    let (first, second) = (context.client(), context.client());
+    let (first, second) = (connect(context), connect(context));
     let options = options_of(context, "k");
     let hurried = OnceOptions { wait: Duration::ZERO, ..options.clone() };
     let ran = first.once(&options, &mut |_| {
@@ -56,13 +65,13 @@ pub(super) fn stores_its_result_for_keep(context: Context<'_>) {
 
 pub(super) fn tries_again_after_an_error(context: Context<'_>) {
     let options = options_of(context, "k");
-    let failed = context.client().once(&options, &mut |_| Err(DECLINED));
+    let failed = connect(context).once(&options, &mut |_| Err(DECLINED));
     assert!(matches!(failed, Err(Error::NoDefaultClient)), "{failed:?}");
-    assert_eq!(run(&*context.client(), &options, "second").expect("it runs"), "second");
+    assert_eq!(run(&*connect(context), &options, "second").expect("it runs"), "second");
 }
 
 pub(super) fn reports_an_unknown_outcome(context: Context<'_>) {
-    let (first, second) = (context.client(), context.client());
+    let (first, second) = (connect(context), connect(context));
     let options = options_of(context, "k");
     let reruns = OnceOptions { rerun_unknown: true, ..options.clone() };
     let assert_unknown = || {
@@ -92,7 +101,7 @@ pub(super) fn reports_an_unknown_outcome(context: Context<'_>) {
 
 /// The first run loses its lock in the body, and goes on after a second one has ended.
 pub(super) fn keeps_the_record_of_a_later_run(context: Context<'_>) {
-    let (first, second) = (context.client(), context.client());
+    let (first, second) = (connect(context), connect(context));
     for (key, late) in [("ok", Ok(b"first".to_vec())), ("err", Err(DECLINED))] {
         let options = options_of(context, key);
         let reruns = OnceOptions { rerun_unknown: true, ..options.clone() };
@@ -109,7 +118,7 @@ pub(super) fn keeps_the_record_of_a_later_run(context: Context<'_>) {
 }
 
 pub(super) fn computes_a_cold_key_once(context: Context<'_>) {
-    let (clients, runs) = ([context.client(), context.client()], AtomicU8::new(0));
+    let (clients, runs) = ([connect(context), connect(context)], AtomicU8::new(0));
     let options = options_of(context, "k");
     let call = |client: &dyn TestClient| {
         let ran = client.once(&options, &mut |_| Ok(vec![runs.fetch_add(1, Ordering::SeqCst)]));
@@ -124,7 +133,7 @@ pub(super) fn computes_a_cold_key_once(context: Context<'_>) {
 }
 
 pub(super) fn lists_unknown_outcomes(context: Context<'_>) {
-    let client = context.client_with(&Config { prefix: context.key("*"), ..Config::default() });
+    let client = context.client_with(&Config { prefix: context.key("*"), ..config(context) });
     for stored in ["*a", "*a*", "*ab", "*b]", "*c"] {
         options_of(context, stored);
     }

@@ -100,6 +100,20 @@ impl Builder {
         self.config(["maxmemory", limit]).config(["maxmemory-policy", "noeviction"])
     }
 
+    /// The settings of a provider's small plan. Clients log in by [`Self::as_managed_user`].
+    pub fn managed(self) -> Self {
+        self.maxmemory("64mb")
+            .config(["maxmemory-policy", "volatile-lru"])
+            .config(["maxclients", "128"])
+            .user("app on >secret ~* &* +@all -@dangerous +info")
+    }
+
+    /// Returns `url` with the login of the user of a [`managed`](Self::managed) server.
+    #[must_use]
+    pub fn as_managed_user(url: &str) -> String {
+        url.replace("://", "://app:secret@")
+    }
+
     /// A replica of `primary`.
     pub fn replica_of(self, primary: &Server) -> Self {
         self.config(["replicaof", "127.0.0.1", &primary.port().to_string()])
