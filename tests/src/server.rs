@@ -212,27 +212,25 @@ impl Server {
         }
     }
 
-    /// Gives the server this `maxmemory-policy`, and makes it evict every key that the policy
-    /// allows. It then has room again. A node of a cluster must have such a key.
+    /// Fills the server, until it has evicted every key that its policy allows. It then has room
+    /// again. A node of a cluster must have such a key.
     ///
     /// # Panics
     ///
-    /// If the server does not answer.
-    pub fn evict_all(&self, policy: &str) {
+    /// If the server does not answer, or has no limit.
+    pub fn evict_all(&self) {
         let mut cli = self.cli();
         // A node of a cluster may refuse this key.
         _ = redis::cmd("SETEX").arg(("cached", 600, "v")).exec(&mut cli);
-        let mut set = |name, value| {
-            redis::cmd("CONFIG").arg(("SET", name, value)).exec(&mut cli).expect("CONFIG");
-        };
-        set("maxmemory-policy", policy);
-        set("maxmemory", "1");
+        let info: redis::InfoDict = redis::cmd("INFO").query(&mut cli).expect("INFO");
+        let limit = info.get("maxmemory").filter(|it| *it > 0).expect("a limit");
+        let policy: String = info.get("maxmemory_policy").expect("a policy");
         crate::real_time::wait_until("the eviction", || {
-            let keys = redis::cmd("INFO").arg("keyspace").query::<String>(&mut self.cli());
-            let keys = keys.expect("INFO");
+            // A command's arguments count as used memory, and this one needs no key of the node.
+            _ = redis::cmd("SELECT").arg(vec![b'x'; limit]).exec(&mut cli);
+            let keys = redis::cmd("INFO").arg("keyspace").query::<String>(&mut cli).expect("INFO");
             !keys.contains("db0") || (policy.starts_with("volatile") && keys.contains("expires=0"))
         });
-        set("maxmemory", "100mb");
     }
 
     /// Empties all its databases.

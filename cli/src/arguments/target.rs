@@ -1,9 +1,9 @@
 //! The arguments that name the server, cluster or quorum.
 
-use std::{convert::Infallible, env, path::PathBuf, time::Duration};
+use std::{env, path::PathBuf, time::Duration};
 
 use clap::{Arg, Args};
-use tairlock_core::driver::redis::deployment::{Naming, TargetSettings, is_on, unquoted};
+use tairlock_core::driver::redis::deployment::{Naming, TargetSettings, parse_switch, unquoted};
 
 use super::time;
 
@@ -157,8 +157,8 @@ impl TargetArguments {
     }
 }
 
-fn switch(value: &str) -> Result<bool, Infallible> {
-    Ok(is_on(value))
+fn switch(value: &str) -> Result<bool, String> {
+    parse_switch(value).map(Option::unwrap_or_default).map_err(|flaw| format!("it {flaw}"))
 }
 
 /// Takes an empty variable for an unset one, as in `TAIRLOCK_CA=${CA}` from a template.

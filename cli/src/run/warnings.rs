@@ -108,7 +108,7 @@ impl fmt::Display for Warning {
         let Self { server, cause, evicts, remedy, .. } = self;
         match (remedy, evicts) {
             (Some(remedy), Some(keys)) => {
-                write!(f, "{server} can evict {keys}, and once it does, `run` fails; {remedy}")
+                write!(f, "{server} may evict {keys}; {remedy}")
             }
             (Some(remedy), None) => {
                 write!(f, "waiting for the replicas of {server}: {cause}; {remedy}")

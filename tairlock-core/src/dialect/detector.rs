@@ -64,6 +64,12 @@ impl Detector {
         Self { options, closed: AtomicU8::new(0), has_tair_strings: AtomicBool::new(false) }
     }
 
+    /// Returns whether the program states a command set, and not the one for proxies.
+    #[must_use]
+    pub const fn states_native_commands(&self) -> bool {
+        !matches!(self.options.command_set, CommandSet::Detect | CommandSet::Scripts)
+    }
+
     /// Returns the prefix of the key that is probed.
     #[must_use]
     pub fn prefix(&self) -> &[u8] {

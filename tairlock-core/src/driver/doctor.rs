@@ -136,7 +136,8 @@ impl OneMember<'_> {
                 _ => state.timeouts.response,
             };
             let request = Mutex::new(SingleRequest::new(op, timeout, true));
-            trial.on_reply(run(&request, &self, None, (&**io, &io.clock())).await);
+            let reply = run(&request, &self, None, (&**io, &io.clock())).await;
+            advance(&mut trial, reply, self.client).await;
         }
         Ok(Ok(trial.finish()))
     }
@@ -160,9 +161,19 @@ async fn try_features(client: &ClientCore, examination: Examination) -> Result<R
     let scope = if client.backend.is_quorum() { TrialScope::Quorum } else { TrialScope::Server };
     let mut trial = begin_trial(client, examination, scope)?;
     while let Some(op) = trial.next_op() {
-        trial.on_reply(client.request(op, true).await?);
+        advance(&mut trial, client.request(op, true).await?, client).await;
     }
     Ok(trial.finish())
+}
+
+/// Gives `trial` its `reply`. A grant in a new client's watch for evictions is tried again after
+/// it, as that of a real acquire is.
+async fn advance(trial: &mut Trial, reply: Result<Response, BackendError>, client: &ClientCore) {
+    let clock = &client.state.clock;
+    match reply.as_ref().err().and_then(BackendError::watch) {
+        Some(watch) => client.io.sleep_until_on(clock, clock.now() + watch).await,
+        None => trial.on_reply(reply),
+    }
 }
 
 fn begin_trial(

@@ -103,6 +103,8 @@ async fn probe(client: &ClientCore, key: Key, deadline: Timestamp) -> Result<(),
                 .with_hint("run `doctor`");
             return Err(failed(Operation::Acquire, error));
         }
+        // A real acquire waits for the end of a new client's watch.
+        Err(error) if error.watch().is_some() => {}
         Err(error) => return Err(failed(Operation::Acquire, error)),
     }
     // Any response will do: a release that is repeated after a lost reply finds no key.

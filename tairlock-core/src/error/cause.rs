@@ -1,5 +1,7 @@
 //! [`Cause`]: what an error says beyond its kind, as data.
 
+use std::time::Duration;
+
 /// The cause of an error, where the kind is too coarse for a decision or a remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
@@ -11,6 +13,9 @@ pub(crate) enum Cause {
     TooFewReplicas,
     /// The server refuses writes, because it cannot save its data.
     CannotSave,
+    /// A grant has found a lock free that the server may have evicted. With `watch`, the only doubt
+    /// is that of a new client, which ends after that time.
+    Evicted { watch: Option<Duration> },
     /// The server has no append-only file to wait for.
     NoAppendOnly,
     /// The node `to` serves the slot, or will do so when it has moved.

@@ -17,8 +17,8 @@ pub enum BackendErrorKind {
     /// The server is up but not ready: it loads its data, runs a long script, waits for its primary, or throttles logins.
     /// A proxy that gets no reply from its upstream server reports this too.
     NotReady,
-    /// The server is full (`maxmemory`) and rejects writes that need memory. One that has evicted
-    /// keys counts as full too, unless the client has `accept_eviction`.
+    /// The server is full (`maxmemory`) and rejects writes that need memory. One that could evict
+    /// what a call creates counts as full too, unless the client has `accept_eviction`.
     OutOfMemory,
     /// The key holds a value of another type.
     WrongType,

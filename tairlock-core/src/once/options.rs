@@ -55,6 +55,11 @@ impl OnceOptions {
         self.keep.or(run.keep.map(Duration::from_millis)).map_or(Expiry::Keep, lasting)
     }
 
+    /// Returns the expiry of the record *done* of a new run.
+    pub(crate) fn kept(&self) -> Expiry {
+        self.keep.map_or(Expiry::Keep, lasting)
+    }
+
     /// Returns the expiry of the record *begun*.
     ///
     /// Its expiry would let the next caller repeat the work, so it has one only if that is allowed.

@@ -1,15 +1,32 @@
-//! [`Eviction`]: whether a missing key proves anything on one server.
+//! [`Eviction`]: which missing keys may be created on a server that can evict.
+//!
+//! 1. What must last is not created where the server's settings could evict it.
+//! 2. What expires anyway is doubted for its lifetime after the count of evictions has changed.
+//! 3. An answer is trusted for as long as the server's free memory cannot have filled.
+//! 4. A new client takes the count as old, but first watches a nearly full server that has evicted.
+
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
 use super::replicas::LOOK_INTERVAL;
-use crate::{BackendError, BackendErrorKind, time::Timestamp};
+use crate::{BackendError, BackendErrorKind, Expiry, error::cause::Cause, time::Timestamp};
 
 /// The ways out of a refusal.
 pub(crate) const EVICTION_REMEDY: &str = "move any cache to another server and set \
-    `maxmemory-policy noeviction`; work whose record is already gone then runs again, so first stop \
-    the retries of old jobs and requests; or accept lost locks and repeated work by \
+    `maxmemory-policy noeviction`; or accept lost locks and repeated work by \
     `accept_eviction(true)` (for `from_env`: TAIRLOCK_ACCEPT_EVICTION=1)";
+
+/// More bytes than a server can fill in a microsecond.
+const FASTEST_FILL: u64 = 10_000;
+
+/// The time for which a new client watches a nearly full server that has evicted. Such a server
+/// stays full, so a doubt of a whole TTL would stop every short program for good.
+const FIRST_WATCH: Duration = Duration::from_secs(2);
+
+/// The time after an eviction in which the next is expected, and the longest doubt of a value.
+const AFTERMATH: Duration = Duration::from_secs(60);
 
 /// The keys that a full server evicts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,208 +39,241 @@ pub enum Victims {
     All,
 }
 
+impl Victims {
+    /// Returns those of a `maxmemory-policy`. One with an unknown name may take any key.
+    #[must_use]
+    pub fn of_policy(policy: &str) -> Self {
+        match policy {
+            "noeviction" => Self::None,
+            _ if policy.starts_with("volatile") => Self::Expiring,
+            _ => Self::All,
+        }
+    }
+}
+
 /// What a server tells about its eviction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EvictionReport {
-    /// Its policy.
-    pub victims: Victims,
-    /// Whether it may have a limit on its memory.
-    pub has_limit: bool,
+    /// Its `maxmemory-policy`.
+    pub policy: Box<str>,
+    /// Its `maxmemory`, of which 0 is no limit; `None` if it hides that.
+    pub limit: Option<u64>,
+    /// The bytes in use; `None` if it hides them.
+    pub used: Option<u64>,
     /// The number of keys that it has evicted since its start.
     pub evicted: u64,
 }
 
 impl EvictionReport {
-    /// A hosted server may evict at a limit that it does not show.
-    fn can_evict(self) -> bool {
-        self.victims != Victims::None && (self.has_limit || self.evicted > 0)
+    /// Returns the keys that its settings let it evict.
+    #[must_use]
+    pub fn victims(&self) -> Victims {
+        if self.limit == Some(0) { Victims::None } else { Victims::of_policy(&self.policy) }
+    }
+
+    fn free(&self) -> Option<u64> {
+        Some(self.limit?.saturating_sub(self.used?))
+    }
+
+    fn is_nearly_full(&self) -> bool {
+        self.free().zip(self.limit).is_some_and(|(free, limit)| free <= limit / 10)
     }
 }
 
-/// A key that a caller has found missing.
+/// A key that a caller has found missing, and would create.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// A lock with this TTL, which would be granted.
+    /// A lock with this TTL.
     Lock(Duration),
-    /// The record of a run, which would begin.
-    Record,
-    /// A value, whose default would take its place.
-    Value {
-        /// Whether it may have had an expiry.
-        may_expire: bool,
-    },
+    /// The record of a run, with its expiry once the run is done.
+    Record(Expiry),
+    /// A value with this expiry.
+    Value(Expiry),
 }
 
-/// Refuses what rests on a missing key, once the server has evicted keys.
-///
-/// The question follows the other commands of a pipeline, so its answer covers what they have
-/// found. A server that cannot evict is asked once a second. One that can is asked in every
-/// pipeline. Otherwise a lock that was evicted within that second would get a second holder.
+/// What a client knows of one server's eviction.
 #[derive(Debug, Default)]
 pub struct Eviction {
+    /// Whether the server has replied to the question at all, so that no proxy hangs up at it.
+    knows_question: bool,
     /// The time of the last question that was answered or denied.
     asked_at: Option<Timestamp>,
-    /// `None` if the server has not told.
+    /// `None` if the server has not told its policy.
     report: Option<EvictionReport>,
+    /// The keys that it can evict by that report.
+    victims: Option<Victims>,
+    /// The latest time at which a key may have been evicted under this client's eyes.
     evicted_at: Option<Timestamp>,
+    /// The end of [`FIRST_WATCH`].
+    watched_until: Timestamp,
     is_announced: bool,
 }
 
+/// When to ask.
 impl Eviction {
-    /// Returns whether a pipeline that is sent `now` must ask. The first question needs a server
-    /// that `knows_question`, because a proxy may hang up at it.
+    /// Returns whether the server has replied to the question, with whatever words.
     #[must_use]
-    pub fn is_due(&self, now: Timestamp, knows_question: bool) -> bool {
-        let Some(asked_at) = self.asked_at else { return knows_question };
-        self.report.is_some_and(|it| it.can_evict() || now.since(asked_at) >= LOOK_INTERVAL)
+    pub const fn knows_question(&self) -> bool {
+        self.knows_question
     }
 
-    /// Returns whether the server's last answer says that it can evict.
+    /// Returns whether the server has told its policy.
     #[must_use]
-    pub fn can_evict(&self) -> bool {
-        self.report.is_some_and(EvictionReport::can_evict)
+    pub const fn has_report(&self) -> bool {
+        self.report.is_some()
     }
 
-    /// Takes the answer to a question that was sent at `asked_at`; `None` if the server hides it.
-    /// Returns `true` the first time that the server turns out to be able to evict.
+    /// Returns whether a pipeline that is sent `now` must ask. Each does after a second, and one
+    /// that `trusts_absence` after half of the time to fill, so that few replies come too late.
+    #[must_use]
+    pub fn is_due(&self, now: Timestamp, trusts_absence: bool) -> bool {
+        let Some(asked_at) = self.asked_at else { return self.knows_question };
+        self.has_report()
+            && (now.since(asked_at) >= LOOK_INTERVAL
+                || trusts_absence && !self.is_early(asked_at, now))
+    }
+
+    /// Returns whether a question that is sent at `asked_at` will cover a reply at `replied_at`
+    /// with room to spare.
+    #[must_use]
+    pub fn is_early(&self, asked_at: Timestamp, replied_at: Timestamp) -> bool {
+        self.time_to_fill().is_none_or(|time| replied_at.since(asked_at) < time / 2)
+    }
+
+    /// Returns whether the server may have filled up between its last answer and a reply `now`.
+    ///
+    /// If that reply counted: one command fills the server and evicts a held lock, an acquire has
+    /// waited behind that command, and its grant makes a second holder.
+    #[must_use]
+    pub fn is_outdated(&self, now: Timestamp) -> bool {
+        self.time_to_fill().zip(self.asked_at).is_some_and(|(time, at)| now.since(at) >= time)
+    }
+
+    /// Returns whether a value with `expiry` may have been evicted since an answer of over a second ago.
+    #[must_use]
+    pub fn is_stale_for(&self, expiry: Expiry, now: Timestamp) -> bool {
+        self.can_evict() && doubt_of(expiry).is_some() && self.is_due(now, false)
+    }
+
+    /// Returns the time after the last answer in which nothing can be evicted. `None` means that
+    /// the server cannot evict, or hides its limit.
+    fn time_to_fill(&self) -> Option<Duration> {
+        let report = self.report.as_ref().filter(|_| self.can_evict())?;
+        if self.asked_at.is_some_and(|at| self.has_evicted_within(AFTERMATH, at)) {
+            return Some(Duration::ZERO);
+        }
+        Some(Duration::from_micros(report.free()? / FASTEST_FILL))
+    }
+
+    fn can_evict(&self) -> bool {
+        self.victims.is_some_and(|it| it != Victims::None)
+    }
+
+    fn has_evicted_within(&self, time: Duration, now: Timestamp) -> bool {
+        self.evicted_at.is_some_and(|at| now.since(at) < time)
+    }
+}
+
+/// The answers.
+impl Eviction {
+    /// Takes a reply that proves nothing, such as an error that may pass.
+    pub const fn on_inconclusive(&mut self) {
+        self.knows_question = true;
+    }
+
+    /// Takes the answer to a question that was sent at `asked_at`; `None` if the server hides its
+    /// policy. With `is_of_any_shard`, a proxy lets its shards answer in turn.
     pub fn on_report(
         &mut self,
-        report: Option<EvictionReport>,
+        mut report: Option<EvictionReport>,
+        is_of_any_shard: bool,
         asked_at: Timestamp,
         now: Timestamp,
-    ) -> bool {
-        let before = self.report.map_or(0, |it| it.evicted);
-        let evicted = report.map_or(0, |it| it.evicted);
+    ) {
+        self.knows_question = true;
+        let count = |report: &Option<EvictionReport>| report.as_ref().map_or(0, |it| it.evicted);
         // Connections keep no order among each other.
-        if Some(asked_at) < self.asked_at && evicted <= before {
-            return false;
+        if Some(asked_at) < self.asked_at && count(&report) <= count(&self.report) {
+            return;
         }
-        let can_evict = report.is_some_and(EvictionReport::can_evict);
-        if evicted > 0 && evicted != before {
-            // The server does not tell the time. While it evicts, the latest possible one counts.
-            // After its repair the earliest does, so that new and idle clients work at once.
-            // Between two reports without eviction, only a failover changes the count.
-            let earliest = self.report.filter(|it| it.can_evict()).and(self.asked_at);
-            let at = if can_evict { Some(now) } else { earliest };
-            self.evicted_at = self.evicted_at.max(at);
+        match (&self.report, &mut report) {
+            (None, Some(first)) => {
+                if first.victims() != Victims::None && first.evicted > 0 && first.is_nearly_full() {
+                    self.watched_until = now + FIRST_WATCH;
+                }
+            }
+            (Some(last), Some(next)) => {
+                if is_of_any_shard {
+                    next.evicted = next.evicted.max(last.evicted);
+                }
+                // Between two servers that refuse writes when full, only a failover changes the count.
+                let is_safe = |it: &EvictionReport| Victims::of_policy(&it.policy) == Victims::None;
+                if ![0, last.evicted].contains(&next.evicted) && !(is_safe(last) && is_safe(next)) {
+                    self.evicted_at = Some(now);
+                }
+            }
+            (_, None) => {}
         }
+        self.victims = report.as_ref().map(EvictionReport::victims);
         self.report = report;
         self.asked_at = self.asked_at.max(Some(asked_at));
-        can_evict && !std::mem::replace(&mut self.is_announced, true)
     }
 
-    /// Checks that the key which is `missing` cannot have been evicted.
+    /// Returns `true` the first time, so that a client warns once.
+    pub const fn announce(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_announced, true)
+    }
+}
+
+/// The verdict.
+impl Eviction {
+    /// Checks that the key which is `missing` may be created.
     ///
     /// # Errors
     /// [`BackendErrorKind::OutOfMemory`], because such a server counts as full.
     pub fn check(&self, missing: Missing, now: Timestamp) -> Result<(), BackendError> {
-        let Some(EvictionReport { victims, evicted, .. }) = self.report else { return Ok(()) };
-        let doubt = match missing {
-            // After that time, the holder of an evicted lock knows that it has lost it.
-            Missing::Lock(ttl) if self.evicted_at.is_some_and(|at| now.since(at) < ttl) => {
-                "a free lock may still have a holder, for one TTL after this client has learned of it"
+        let Some(report) = &self.report else { return Ok(()) };
+        let (takes_all, mut cause) = (self.victims == Some(Victims::All), None);
+        let danger = match missing {
+            Missing::Lock(ttl) => {
+                let watch = self.watched_until.since(now);
+                // After its TTL, the holder of an evicted lock knows that it has lost it.
+                let is_doubted = self.has_evicted_within(ttl, now);
+                if !is_doubted && watch.is_zero() {
+                    return Ok(());
+                }
+                cause = Some(Cause::Evicted { watch: (!is_doubted).then_some(watch) });
+                "has evicted keys, so a free lock may still have a holder for one TTL"
             }
-            Missing::Record if evicted > 0 && victims != Victims::None => {
-                "work without a record may have been done"
+            _ if !self.can_evict() => return Ok(()),
+            Missing::Record(Expiry::Persist) if !takes_all => return Ok(()),
+            Missing::Record(_) if report.evicted > 0 => {
+                "can evict the record of this work, which would then run again; it has evicted \
+                 keys already, so first stop the retries of old jobs and requests"
             }
-            Missing::Value { may_expire }
-                if evicted > 0
-                    && (victims == Victims::All
-                        || (may_expire && victims == Victims::Expiring)) =>
-            {
-                "the default may replace a value that was evicted"
+            Missing::Record(_) => "can evict the record of this work, which would then run again",
+            Missing::Value(expiry) if takes_all && !matches!(expiry, Expiry::After(_)) => {
+                "can evict any key, so it gets no new value that must last"
             }
-            _ => return Ok(()),
+            Missing::Value(expiry) => {
+                if !doubt_of(expiry).is_some_and(|time| self.has_evicted_within(time, now)) {
+                    return Ok(());
+                }
+                "has just evicted keys, so a missing value may not have expired yet"
+            }
         };
-        let text = format!("the server has evicted keys, so {doubt}");
-        Err(BackendError::new(BackendErrorKind::OutOfMemory, text).with_hint(EVICTION_REMEDY))
+        let policy = report.policy.escape_debug();
+        let text = format!("with `maxmemory-policy {policy}`, the server {danger}");
+        let error = BackendError::new(BackendErrorKind::OutOfMemory, text);
+        Err(error.with_cause(cause).with_hint(EVICTION_REMEDY))
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LOCK: Missing = Missing::Lock(Duration::from_secs(10));
-
-    fn at(millis: u64) -> Timestamp {
-        Timestamp::default() + Duration::from_millis(millis)
-    }
-
-    fn tell(eviction: &mut Eviction, victims: Victims, evicted: u64, millis: u64) -> bool {
-        let report = EvictionReport { victims, has_limit: true, evicted };
-        eviction.on_report(Some(report), at(millis), at(millis))
-    }
-
-    /// Returns whether a lock, a record and a value are refused.
-    fn refusals(eviction: &Eviction, millis: u64) -> [bool; 3] {
-        [LOCK, Missing::Record, Missing::Value { may_expire: false }]
-            .map(|it| eviction.check(it, at(millis)).is_err())
-    }
-
-    #[test]
-    fn first_answer_refuses_only_what_the_policy_may_have_taken() {
-        for (victims, evicted, expected) in [
-            (Victims::All, 0, [false, false, false]),
-            (Victims::None, 7, [false, false, false]),
-            (Victims::Expiring, 7, [true, true, false]),
-            (Victims::All, 7, [true, true, true]),
-        ] {
-            let mut eviction = Eviction::default();
-            assert_eq!(tell(&mut eviction, victims, evicted, 0), victims != Victims::None);
-            assert_eq!(refusals(&eviction, 0), expected, "{victims:?}, {evicted}");
-            assert!(!tell(&mut eviction, victims, evicted, 1), "one warning");
-        }
-    }
-
-    #[test]
-    fn grants_resume_a_ttl_after_the_last_eviction() {
-        let mut eviction = Eviction::default();
-        for (evicted, millis) in [(1, 0), (2, 5_000), (2, 9_000)] {
-            tell(&mut eviction, Victims::All, evicted, millis);
-        }
-        assert_eq!(refusals(&eviction, 14_999), [true, true, true]);
-        assert_eq!(refusals(&eviction, 15_000), [false, true, true]);
-    }
-
-    #[test]
-    fn repair_leaves_only_the_doubt_of_a_recent_eviction() {
-        for (repaired_at, is_recent) in [(1_000, true), (60_000, false)] {
-            let mut eviction = Eviction::default();
-            tell(&mut eviction, Victims::All, 0, 0);
-            tell(&mut eviction, Victims::None, 7, repaired_at);
-            assert_eq!(refusals(&eviction, repaired_at), [is_recent, false, false]);
-        }
-    }
-
-    #[test]
-    fn failover_between_repaired_servers_refuses_nothing() {
-        let mut eviction = Eviction::default();
-        for (evicted, millis) in [(1, 0), (0, 1_000), (1, 2_000), (7, 3_000)] {
-            tell(&mut eviction, Victims::None, evicted, millis);
-            assert_eq!(refusals(&eviction, millis), [false, false, false], "{millis}");
-        }
-    }
-
-    #[test]
-    fn late_answer_counts_only_for_its_evictions() {
-        let mut eviction = Eviction::default();
-        tell(&mut eviction, Victims::All, 0, 10);
-        tell(&mut eviction, Victims::All, 7, 9);
-        tell(&mut eviction, Victims::All, 0, 8);
-        assert_eq!(refusals(&eviction, 10), [true, true, true]);
-    }
-
-    #[test]
-    fn server_is_asked_as_often_as_its_answer_can_matter() {
-        let mut eviction = Eviction::default();
-        assert_eq!([false, true].map(|knows| eviction.is_due(at(0), knows)), [false, true]);
-        tell(&mut eviction, Victims::None, 0, 0);
-        assert_eq!([999, 1_000].map(|it| eviction.is_due(at(it), false)), [false, true]);
-        tell(&mut eviction, Victims::All, 7, 1_000);
-        assert!(eviction.is_due(at(1_000), false));
-        eviction.on_report(None, at(1_001), at(1_001));
-        assert!(!eviction.is_due(at(60_000), true), "it hides the answer");
-        assert_eq!(refusals(&eviction, 1_001), [false, false, false]);
+/// Returns how long a missing value with `expiry` is doubted after an eviction; `None` if it has no expiry.
+fn doubt_of(expiry: Expiry) -> Option<Duration> {
+    match expiry {
+        Expiry::After(lifetime) => Some(lifetime.min(AFTERMATH)),
+        Expiry::Keep => Some(AFTERMATH),
+        Expiry::Unstated | Expiry::Persist => None,
     }
 }

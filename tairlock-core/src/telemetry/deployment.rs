@@ -35,14 +35,14 @@ pub fn log_cluster_node(server: &str, remedy: &str) {
     emit!(warn, server, remedy, "the server is a node of a cluster; keys of other nodes will fail");
 }
 
-/// Logs that `server` has a policy and a limit by which it `evicts` some kind of keys.
+/// Logs that `server` `evicts` some kind of keys when it is full, or does not tell.
 pub fn log_server_can_evict(server: &str, evicts: &str, remedy: &str) {
     emit!(
         warn,
         server,
         evicts,
         remedy,
-        "the server can evict keys; once it does, locks and new runs fail"
+        "the server may evict keys, and with them locks and records"
     );
 }
 

@@ -43,7 +43,7 @@ impl ClientBuilder {
     /// | `TAIRLOCK_PASSWORD_FILE`, `TAIRLOCK_SENTINEL_PASSWORD_FILE` | A file with the password of the servers, or of the sentinels. |
     /// | `TAIRLOCK_CA`, `TAIRLOCK_CERT`, `TAIRLOCK_CERT_KEY` | PEM files with the trusted CA certificates, the client's certificate and its key. They need the feature `rustls`. |
     /// | `TAIRLOCK_COMMAND_SET` | The [commands](Self::command_set) to use: `detect`, `scripts`, `redis`, `valkey` or `tair`. |
-    /// | `TAIRLOCK_ACCEPT_EVICTION` | `1` goes on with a server that has evicted keys. See [`accept_eviction`](Self::accept_eviction). |
+    /// | `TAIRLOCK_ACCEPT_EVICTION` | `1` goes on with a server that can evict keys. See [`accept_eviction`](Self::accept_eviction). |
     ///
     /// A variable overrides an option that you set before calling `env`, and an option that you set
     /// afterwards overrides the variable. An empty variable counts as unset. Password and

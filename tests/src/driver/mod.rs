@@ -147,7 +147,7 @@ pub struct Config {
     pub confirm: Option<Confirm>,
     /// Whether that covers the writes of values too, as it does by default.
     pub confirms_writes: bool,
-    /// Whether work goes on although the server has evicted keys.
+    /// Whether all work goes on where the server can evict keys.
     pub accepts_eviction: bool,
     /// The retention of its fences, if not the default.
     pub fence_retention: Option<Duration>,

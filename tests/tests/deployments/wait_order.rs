@@ -114,9 +114,11 @@ fn questions_precede_the_wait(driver: &dyn Driver) {
     let servers = Replicated::start(evicting, 1).expect("servers");
     let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
     let client = driver.connect(&Config::patient(proxy.url())).expect("a client");
+    let value = client.value(&ValueOptions::new("v"));
     wait_until("a question in the pipeline of a wait", || {
         proxy.clear();
-        call(&*client, "k");
+        drop(client.acquire(&LockOptions::new("k").wait(60_000)).expect("a lock"));
+        value.overwrite(&[b'x'; 20_000]).expect("a write");
         let commands = proxy.all_commands();
         let trips = |words| {
             let named = commands.iter().filter(move |it| it.is(words));

@@ -112,9 +112,10 @@ async fn lease_of_an_unconfirmed_response_can_expire_in_a_test() {
 }
 
 #[tokio::test]
-async fn server_that_has_evicted_replays_requests_and_executes_no_new_one() {
+async fn server_that_can_evict_replays_requests_and_executes_no_new_one() {
     let server = start_server();
-    server.evict_all("volatile-lru");
+    let settings = ("SET", "maxmemory", "1gb", "maxmemory-policy", "volatile-lru");
+    redis::cmd("CONFIG").arg(settings).exec(&mut server.cli()).expect("CONFIG");
     let requests = async |accepts| {
         let builder = Client::builder().url(server.url()).accept_eviction(accepts);
         let client = builder.connect_timeout(LONG).response_timeout(LONG).build().await;
@@ -127,18 +128,11 @@ async fn server_that_has_evicted_replays_requests_and_executes_no_new_one() {
     execution.begin().await.expect("a record");
     execution.complete(Completion::TooLarge).await.expect("a record");
 
-    let requests = requests(false).await.ttl(Duration::from_secs(2));
+    let requests = requests(false).await;
     let repeated = requests.admit("old".into(), fingerprint()).await;
     assert!(matches!(repeated, Err(Rejection::ResponseNotStored { .. })), "{repeated:?}");
-    // At first the lock is refused, and after its TTL the missing record.
-    loop {
-        let refusal = requests.admit_optimistically("new".into(), fingerprint()).await;
-        let refusal = refusal.expect_err("it may have been executed");
-        assert_eq!(Problem::from_rejection(&refusal).status, 503, "{refusal}");
-        if refusal.to_string().contains("without a record") {
-            break;
-        }
-        #[expect(clippy::disallowed_methods, reason = "the client's TTL passes in real time")]
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let refusal = requests.admit_optimistically("new".into(), fingerprint()).await;
+    let refusal = refusal.expect_err("a retry could be executed again");
+    assert_eq!(Problem::from_rejection(&refusal).status, 503, "{refusal}");
+    assert!(refusal.to_string().contains("can evict the record"), "{refusal}");
 }

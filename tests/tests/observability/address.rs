@@ -22,10 +22,14 @@ fn ignored_option_is_named_once_without_its_value(driver: &dyn Driver) {
 fn server_that_can_evict_is_announced_once(driver: &dyn Driver) {
     let settings = [("1gb", "volatile-lru", 1), ("0", "allkeys-lru", 0), ("1gb", "noeviction", 0)];
     let servers = settings.map(|(limit, policy, count)| {
-        let server = Server::redis7().maxmemory(limit).config(["maxmemory-policy", policy]);
-        (server.start().expect("a server"), count)
+        (Server::redis7().maxmemory(limit).config(["maxmemory-policy", policy]), count)
     });
-    for (server, count) in &servers {
+    let without_info = (Server::redis7().user("default on nopass ~* &* +@all -info"), 1);
+    let servers = servers
+        .into_iter()
+        .chain([without_info])
+        .map(|(server, count)| (server.start().expect("a server"), count));
+    for (server, count) in &servers.collect::<Vec<_>>() {
         let warnings = || {
             let store = recorder::store();
             let events = store.events.iter().filter(|it| it.fields.contains_key("evicts"));

@@ -1,8 +1,11 @@
-//! Tests of a server that evicts: a missing key proves nothing there, and nothing else stops.
+//! Tests of a server that can evict: it gets nothing that must last, a missing key is doubted after
+//! an eviction, and nothing else stops.
 
 use std::{fmt::Debug, thread, time::Duration};
 
-use tairlock::{BackendErrorKind, Confirm, Error, ReleaseOutcome, doctor::Severity};
+use tairlock::{
+    BackendErrorKind, CommandSet, Confirm, Error, Expiry, ReleaseOutcome, doctor::Severity,
+};
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     driver::{
@@ -15,22 +18,26 @@ use tairlock_tests::{
 use crate::{for_each_driver, patient_client_at, take};
 
 for_each_driver!(
+    what_must_last_is_refused_from_the_first_call_until_the_repair,
+    what_exists_is_still_replayed_written_and_renewed,
     evicted_lock_gets_no_second_holder,
     waiter_gets_no_evicted_lock,
+    grant_that_has_waited_behind_a_fill_is_doubted,
+    wait_outlasts_the_doubt,
     election_health_check_and_doctor_name_the_eviction,
-    question_joins_each_pipeline_and_outlasts_an_odd_error,
-    grants_resume_after_a_ttl_and_runs_after_the_repair,
-    held_locks_and_stored_results_outlast_the_eviction_of_others,
-    default_replaces_no_evicted_value,
-    volatile_policy_stops_only_the_default_of_a_value_that_expires,
+    old_eviction_stops_no_new_client,
+    nearly_full_server_is_asked_with_each_grant_and_no_release,
+    value_that_expires_is_doubted_after_an_eviction,
+    policy_counts_wherever_info_shows_it,
     server_that_hides_its_eviction_or_is_accepted_is_not_refused,
 );
 
 const LONG: u64 = 600_000;
 const PERMIT: Part = Part::Permits { of: 2, count: 1 };
+const HOUR: Duration = Duration::from_secs(3_600);
 
 fn server(policy: &str) -> Server {
-    let server = Server::redis7().maxmemory("100mb").config(["maxmemory-policy", policy]);
+    let server = Server::redis7().maxmemory("16mb").config(["maxmemory-policy", policy]);
     server.start().expect("a server")
 }
 
@@ -38,20 +45,38 @@ fn set(server: &Server, name: &str, value: &str) {
     redis::cmd("CONFIG").arg("SET").arg(name).arg(value).exec(&mut server.cli()).expect("CONFIG");
 }
 
+/// Returns a server that has evicted keys, and that has a megabyte left.
+fn nearly_full() -> Server {
+    let server = server("volatile-lru");
+    server.evict_all();
+    redis::cmd("SETRANGE").arg(("big", 12 << 20, "x")).exec(&mut server.cli()).expect("SETRANGE");
+    let info: redis::InfoDict = redis::cmd("INFO").query(&mut server.cli()).expect("INFO");
+    let used: u64 = info.get("used_memory").expect("a size");
+    set(&server, "maxmemory", &(used + (1 << 20)).to_string());
+    server
+}
+
 fn exists(server: &Server, key: &str) -> bool {
     redis::cmd("EXISTS").arg(key).query(&mut server.cli()).expect("EXISTS")
 }
 
-fn run(client: &dyn TestClient, key: &str, result: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-    let options = OnceOptions { ttl: Some(Duration::from_secs(2)), ..OnceOptions::new(key) };
-    client.once(&options, &mut |_| Ok(result.to_vec()))
+fn run(client: &dyn TestClient, key: &str, keep: Duration) -> Result<Option<Vec<u8>>, Error> {
+    client.once(&OnceOptions { keep, ..OnceOptions::new(key) }, &mut |_| Ok(key.into()))
 }
 
-fn push(client: &dyn TestClient, key: &str) -> Result<(), Error> {
-    client.value(&ValueOptions::new(key)).update_or(b"", &mut |value| {
+fn push(client: &dyn TestClient, options: &ValueOptions) -> Result<(), Error> {
+    client.value(options).update_or(b"", &mut |value| {
         value.push(b'x');
         Ok(())
     })
+}
+
+fn expiring(key: &str) -> ValueOptions {
+    ValueOptions { expiry: Expiry::After(HOUR), ..ValueOptions::new(key) }
+}
+
+fn lock(key: &str) -> LockOptions {
+    LockOptions::new(key).ttl(LONG).wait(0)
 }
 
 #[track_caller]
@@ -64,155 +89,204 @@ fn assert_refused<T: Debug>(result: Result<T, Error>, cause: &str) {
     }
 }
 
-fn await_grants(client: &dyn TestClient) {
-    wait_until("a grant", || client.acquire(&LockOptions::new("free").ttl(2_000)).is_ok());
+fn what_must_last_is_refused_from_the_first_call_until_the_repair(driver: &dyn Driver) {
+    type Call = fn(&dyn TestClient, &str) -> Result<(), Error>;
+    // Each call has the number of the two policies below that refuse it.
+    let calls: [(usize, Call); 10] = [
+        (2, |it, key| run(it, key, HOUR).map(drop)),
+        (1, |it, key| run(it, key, Expiry::LONGEST).map(drop)),
+        (1, |it, key| push(it, &ValueOptions::new(key))),
+        (1, |it, key| it.value(&ValueOptions::new(key)).create(b"x").map(drop)),
+        (1, |it, key| it.value(&ValueOptions::new(key)).overwrite(b"x").map(drop)),
+        (1, |it, key| it.fenced_set(key.as_bytes(), b"x", 1)),
+        (0, |it, key| push(it, &expiring(key))),
+        (0, |it, key| it.value(&expiring(key)).create(b"x").map(drop)),
+        (0, |it, key| it.value(&expiring(key)).overwrite(b"x").map(drop)),
+        (0, |it, key| it.acquire(&lock(key).fenced()).map(drop)),
+    ];
+    for (rank, policy) in ["allkeys-lru", "volatile-lru"].into_iter().enumerate() {
+        let server = server(policy);
+        let config = Config { is_lazy: true, ..Config::patient(server.url()) };
+        let mut refused = Vec::new();
+        for (at, (refusals, call)) in calls.into_iter().enumerate() {
+            let (client, key) = (driver.connect(&config).expect("a client"), format!("k{at}"));
+            let result = call(&*client, &key);
+            if refusals <= rank {
+                result.unwrap_or_else(|error| panic!("{policy}, call {at}: {error}"));
+                continue;
+            }
+            assert_refused(result, policy);
+            assert!(!exists(&server, &key) && !exists(&server, &format!("{key}:tairlock:once")));
+            refused.push(move || call(&*client, &key).is_ok());
+        }
+        set(&server, "maxmemory-policy", "noeviction");
+        refused.iter().for_each(|passes| wait_until("a call after the repair", passes));
+    }
+}
+
+fn what_exists_is_still_replayed_written_and_renewed(driver: &dyn Driver) {
+    let server = server("noeviction");
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let client = patient_client_at(driver, proxy.url());
+    let (guard, writer) =
+        (take(&*client, &lock("k")), take(&*client, &lock("rw").part(Part::Write)));
+    run(&*client, "job", HOUR).expect("a run");
+    push(&*client, &ValueOptions::new("v")).expect("an update");
+    client.fenced_set(b"f", b"x", 1).expect("a fenced write");
+    let ended = client.once(&OnceOptions::new("begun"), &mut |_| {
+        set(&server, "maxmemory-policy", "allkeys-lru");
+        proxy.always("INFO stats", Fault::Answer(b"$17\r\nevicted_keys:99\r\n\r\n".to_vec()));
+        Ok(b"done".to_vec())
+    });
+    assert_eq!(ended.expect("a run that has begun"), Some(b"done".to_vec()));
+    wait_until("a refusal", || client.acquire(&lock("free")).is_err_and(|it| !it.is_busy()));
+    assert_refused(client.acquire(&lock("other")).map(drop), "holder");
+    writer.downgrade().expect("a downgrade");
+    guard.extend(Duration::from_millis(LONG)).expect("a renewal");
+    assert_eq!(guard.release().expect("a release"), ReleaseOutcome::Released);
+    let replayed = client.once(&OnceOptions::new("job"), &mut |_| Ok(b"again".to_vec()));
+    assert_eq!(replayed.expect("a replay"), Some(b"job".to_vec()));
+    push(&*client, &ValueOptions::new("v")).expect("an update of a stored value");
+    client.value(&ValueOptions::new("v")).overwrite(b"y").expect("a write of a stored value");
+    client.fenced_set(b"f", b"y", 2).expect("a write of a stored fenced value");
 }
 
 fn evicted_lock_gets_no_second_holder(driver: &dyn Driver) {
     let server = server("volatile-lru");
-    let lock = |key| LockOptions::new(key).ttl(LONG).wait(LONG);
     let unconfirmed = Config { confirm: Some(Confirm::none()), ..Config::patient(server.url()) };
-    let unconfirmed = driver.connect(&unconfirmed).expect("a client");
-    let earlier = patient_client_at(driver, server.url());
+    let stated = Config { command_set: CommandSet::Redis, ..unconfirmed.clone() };
+    let rivals = [Config::patient(server.url()), unconfirmed, stated];
+    let rivals = rivals.map(|it| driver.connect(&it).expect("a client"));
     let holder = patient_client_at(driver, server.url());
     let _guard = take(&*holder, &lock("k"));
-    server.evict_all("volatile-lru");
-    for client in [earlier, unconfirmed, patient_client_at(driver, server.url())] {
+    server.evict_all();
+    for client in rivals {
         assert_refused(client.acquire(&lock("k")).map(drop), "holder");
-        assert_refused(client.acquire(&lock("k").fenced()).map(drop), "holder");
+        assert_refused(client.acquire(&lock("f").fenced()).map(drop), "holder");
         assert_refused(client.acquire_all(&[lock("a"), lock("b")]).map(drop), "holder");
         for (key, part) in [("r", Part::Read), ("w", Part::Write), ("s", PERMIT)] {
             assert_refused(client.acquire(&lock(key).part(part)).map(drop), "holder");
         }
-        let keys = ["k", "a", "b", "r", "w", "s"];
+        let keys = ["k", "f", "a", "b", "r", "w", "s"];
         wait_until("the releases", || !keys.iter().any(|key| exists(&server, key)));
     }
 }
 
 fn waiter_gets_no_evicted_lock(driver: &dyn Driver) {
     let server = server("volatile-lru");
-    let lock = LockOptions::new("k").ttl(LONG).wait(LONG);
-    let [holder, waiter] = [(); 2].map(|()| patient_client_at(driver, server.url()));
-    let _guard = take(&*holder, &lock);
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let [holder, waiter] = [server.url(), proxy.url()].map(|it| patient_client_at(driver, it));
+    let _guard = take(&*holder, &lock("k"));
     thread::scope(|scope| {
-        let waiting = scope.spawn(|| waiter.acquire(&lock).map(drop));
+        let waiting = scope.spawn(|| waiter.acquire(&lock("k").wait(LONG)).map(drop));
         wait_until("a waiter", || holder.waiters(b"k").is_ok_and(|count| count == 1));
-        server.evict_all("volatile-lru");
-        let error = waiting.join().expect("no panic").expect_err("a refusal");
+        server.evict_all();
+        proxy.clear();
+        wait_until("further attempts", || proxy.count("INFO stats") > 3 || waiting.is_finished());
+        waiter.close();
+        let error = waiting.join().expect("no panic").expect_err("no grant");
         // For a moment, the server is really full.
-        let kind = error.backend_error().map(tairlock::BackendError::kind);
-        assert_eq!(kind, Some(BackendErrorKind::OutOfMemory), "{error}");
+        let is_full = error.to_string().contains("OOM");
+        assert!(is_full || matches!(error, Error::Closed), "{error}");
     });
 }
 
+/// With 20 GB free, an answer is trusted for a second, so this acquire asks nothing itself.
+fn grant_that_has_waited_behind_a_fill_is_doubted(driver: &dyn Driver) {
+    let server = server("volatile-lru");
+    set(&server, "maxmemory", "20gb");
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let client = patient_client_at(driver, proxy.url());
+    let mut keys = (0..).map(|at| format!("k{at}"));
+    wait_until("a grant without a question", || {
+        proxy.clear();
+        take(&*client, &lock(&keys.next().expect("a key")));
+        proxy.count("INFO stats") == 0
+    });
+    proxy.always("INFO stats", Fault::Answer(b"$17\r\nevicted_keys:99\r\n\r\n".to_vec()));
+    redis::cmd("CLIENT").arg(("PAUSE", 2_500, "WRITE")).exec(&mut server.cli()).expect("a pause");
+    assert_refused(client.acquire(&lock("late")).map(drop), "holder");
+}
+
+fn wait_outlasts_the_doubt(driver: &dyn Driver) {
+    let server = server("volatile-lru");
+    let client = patient_client_at(driver, server.url());
+    server.evict_all();
+    let evicted = tairlock_core::time::now();
+    take(&*client, &LockOptions::new("k").ttl(3_000).wait(LONG));
+    assert!(tairlock_core::time::now().since(evicted) >= Duration::from_secs(3));
+}
+
 fn election_health_check_and_doctor_name_the_eviction(driver: &dyn Driver) {
-    let server = server("noeviction");
-    server.evict_all("volatile-lru");
-    let connect = || patient_client_at(driver, server.url());
-    let election = ElectionOptions::new("e").wait(Duration::ZERO);
-    assert_refused(connect().campaign(&election).map(drop), "holder");
-    assert_refused(connect().check_health(HANG_TIMEOUT), "holder");
-    let report = connect().doctor().expect("a report");
+    let server = server("volatile-lru");
+    let client = patient_client_at(driver, server.url());
+    client.check_health(HANG_TIMEOUT).expect("locks work");
+    let report = client.doctor().expect("a report");
     let finding = report.about("eviction").next().expect("a finding");
-    assert!(
-        finding.severity == Severity::Critical && finding.reason.contains("refuse"),
-        "{report}"
-    );
+    let names = |words| finding.reason.contains(words);
+    assert!(finding.severity == Severity::Critical && names("refuse runs"), "{report}");
+    assert!(names("volatile-lru") && finding.remedy.contains("noeviction"), "{report}");
+    server.evict_all();
+    assert_refused(client.check_health(HANG_TIMEOUT), "holder");
+    let election = ElectionOptions::new("e").wait(Duration::ZERO);
+    assert_refused(client.campaign(&election).map(drop), "holder");
     set(&server, "maxmemory-policy", "noeviction");
-    connect().check_health(HANG_TIMEOUT).expect("a repaired server");
-    let report = connect().doctor().expect("a report");
+    let report = patient_client_at(driver, server.url()).doctor().expect("a report");
     assert_eq!(report.about("eviction").chain(report.about("locks")).count(), 0, "{report}");
 }
 
-fn question_joins_each_pipeline_and_outlasts_an_odd_error(driver: &dyn Driver) {
-    let server = server("volatile-lru");
+fn old_eviction_stops_no_new_client(driver: &dyn Driver) {
+    let server = nearly_full();
+    let connect = || patient_client_at(driver, server.url());
+    connect().check_health(HANG_TIMEOUT).expect("a health check");
+    let report = connect().doctor().expect("a report");
+    assert_eq!(report.about("locks").count(), 0, "{report}");
+    let began = tairlock_core::time::now();
+    let holder = connect();
+    let _guard = holder.try_acquire(&lock("k")).expect("no error").expect("a free lock");
+    assert!(tairlock_core::time::now().since(began) >= Duration::from_secs(2), "after a watch");
+    assert!(connect().try_acquire(&lock("k")).expect("no error").is_none());
+    connect().acquire_all(&[lock("a"), lock("b")]).expect("several locks");
+
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let watching = patient_client_at(driver, proxy.url());
+    proxy.always("INFO stats", Fault::Answer(b"$17\r\nevicted_keys:99\r\n\r\n".to_vec()));
+    assert_refused(watching.acquire(&lock("c")).map(drop), "holder");
+}
+
+fn nearly_full_server_is_asked_with_each_grant_and_no_release(driver: &dyn Driver) {
+    let server = nearly_full();
     let proxy = Proxy::start(server.addr()).expect("a proxy");
     let config = Config { polls: true, ..Config::patient(proxy.url()) };
     let client = driver.connect(&config).expect("a client");
-    let lock = |key| LockOptions::new(key).ttl(LONG);
+    _ = take(&*client, &lock("first")).release().expect("a release");
     proxy.once("INFO stats", Fault::Answer(b"-ERR something odd\r\n".to_vec()));
-    let _first = take(&*client, &lock("a"));
-    proxy.clear();
-    let _second = take(&*client, &lock("b"));
-    assert_eq!((proxy.round_trips(), proxy.count("INFO stats")), (1, 1));
-    server.evict_all("volatile-lru");
-    assert_refused(client.acquire(&lock("a")).map(drop), "holder");
+    let mut keys = (0..).map(|at| format!("k{at}"));
+    // A release asks too if a second has passed, as it may on a busy machine.
+    wait_until("two round trips with one question", || {
+        proxy.clear();
+        _ = take(&*client, &lock(&keys.next().expect("a key"))).release().expect("a release");
+        assert!(proxy.count("INFO stats") > 0);
+        (proxy.round_trips(), proxy.count("INFO stats")) == (2, 1)
+    });
 }
 
-fn grants_resume_after_a_ttl_and_runs_after_the_repair(driver: &dyn Driver) {
+fn value_that_expires_is_doubted_after_an_eviction(driver: &dyn Driver) {
     let server = server("volatile-lru");
     let client = patient_client_at(driver, server.url());
-    run(&*client, "job", b"first").expect("nothing has been evicted");
-    server.evict_all("volatile-lru");
-    await_grants(&*client);
-    assert_refused(run(&*client, "job", b"second"), "record");
-    assert!(!exists(&server, "job:tairlock:once"));
-    push(&*client, "v").expect("this policy evicts no value without an expiry");
-    set(&server, "maxmemory-policy", "noeviction");
-    assert_eq!(run(&*client, "next", b"done").expect("a run"), Some(b"done".to_vec()));
-    take(&*patient_client_at(driver, server.url()), &LockOptions::new("k").ttl(LONG));
-}
-
-fn held_locks_and_stored_results_outlast_the_eviction_of_others(driver: &dyn Driver) {
-    let server = server("noeviction");
-    server.evict_all("allkeys-lru");
-    set(&server, "maxmemory-policy", "noeviction");
-    let proxy = Proxy::start(server.addr()).expect("a proxy");
-    let client = patient_client_at(driver, proxy.url());
-    let guard = take(&*client, &LockOptions::new("k").ttl(LONG));
-    let writer = take(&*client, &LockOptions::new("rw").ttl(LONG).part(Part::Write));
-    run(&*client, "job", b"first").expect("a run");
-    push(&*client, "v").expect("an update");
-    set(&server, "maxmemory-policy", "allkeys-lru");
-    let mut keys = (0..).map(|at| format!("new{at}"));
-    wait_until("a refusal", || keys.next().is_some_and(|key| push(&*client, &key).is_err()));
-    // Another number of evictions counts as a new one.
-    proxy.always("INFO stats", Fault::Answer(b"$17\r\nevicted_keys:99\r\n\r\n".to_vec()));
-    assert_refused(client.acquire(&LockOptions::new("free").ttl(LONG)).map(drop), "holder");
-    writer.downgrade().expect("a downgrade");
-    guard.extend(Duration::from_millis(LONG)).expect("a renewal");
-    assert_eq!(guard.release().expect("a release"), ReleaseOutcome::Released);
-    assert_eq!(run(&*client, "job", b"second").expect("a replay"), Some(b"first".to_vec()));
-    push(&*client, "v").expect("an update of a stored value");
-}
-
-fn volatile_policy_stops_only_the_default_of_a_value_that_expires(driver: &dyn Driver) {
-    let server = server("volatile-lru");
-    let client = patient_client_at(driver, server.url());
-    let expiry = tairlock::Expiry::After(Duration::from_millis(LONG));
-    let cart = client.value(&ValueOptions { expiry, ..ValueOptions::new("cart") });
-    let add = || {
-        cart.update_or(b"", &mut |items| {
-            items.push(b'x');
-            Ok(())
-        })
-    };
-    add().expect("nothing has been evicted");
-    server.evict_all("volatile-lru");
-    assert_refused(add(), "default");
-    push(&*client, "stock").expect("a value without an expiry");
-}
-
-fn default_replaces_no_evicted_value(driver: &dyn Driver) {
-    let server = server("allkeys-lru");
-    let client = patient_client_at(driver, server.url());
-    push(&*client, "v").expect("nothing has been evicted");
-    let idle = patient_client_at(driver, server.url());
-    server.evict_all("allkeys-lru");
-    assert_refused(push(&*client, "v"), "default");
-    assert_refused(push(&*idle, "v"), "default");
-    assert_refused(push(&*client, "w"), "default");
-    assert!(!exists(&server, "v"));
-    let restored = patient_client_at(driver, server.url()).value(&ValueOptions::new("v"));
-    restored.create(b"a").expect("a value that the program states");
-    push(&*client, "v").expect("an update of the restored value");
-    assert_eq!(restored.read().expect("a read").expect("a value").value, b"ax");
-    set(&server, "maxmemory-policy", "noeviction");
-    push(&*client, "w").expect("an update after the repair");
+    push(&*client, &expiring("cart")).expect("nothing has been evicted");
+    server.evict_all();
+    assert_refused(push(&*client, &expiring("cart")), "not have expired");
+    assert_refused(client.value(&expiring("cart")).create(b"x"), "not have expired");
+    push(&*client, &ValueOptions::new("stock")).expect("a value without an expiry");
+    let brief = ValueOptions { expiry: Duration::from_secs(1).into(), ..expiring("token") };
+    wait_until("the end of the doubt", || push(&*client, &brief).is_ok());
+    client.value(&expiring("cart")).overwrite(b"a").expect("a value that the program states");
+    push(&*client, &expiring("cart")).expect("an update of the restored value");
 }
 
 #[test]
-fn default_replaces_no_evicted_value_among_several() {
+fn value_that_must_last_is_refused_among_several() {
     let server = server("allkeys-lru");
     let builder = tairlock_sync::Client::builder().url(server.url());
     let client = builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT).build();
@@ -226,27 +300,46 @@ fn default_replaces_no_evicted_value_among_several() {
             Ok::<_, Error>(all[0])
         })
     };
-    assert_eq!(add().expect("nothing has been evicted"), 1);
-    server.evict_all("allkeys-lru");
-    assert_refused(add(), "default");
+    assert_refused(add(), "must last");
     set(&server, "maxmemory-policy", "noeviction");
-    assert_eq!(add().expect("an update after the repair"), 1);
+    wait_until("an update after the repair", || add().is_ok());
+    assert_eq!(add().expect("a further update"), 2);
+}
+
+fn policy_counts_wherever_info_shows_it(driver: &dyn Driver) {
+    let server = server("volatile-lru");
+    let section = |text: &str| Fault::Answer(format!("${}\r\n{text}\r\n", text.len()).into());
+    for (command, fault, policy) in [
+        ("CLIENT", Fault::Unknown, "volatile-lru"),
+        ("INFO stats", section("# Stats\r\n"), "volatile-lru"),
+        ("INFO memory", section("maxmemory_policy:optimistic-volatile\r\n"), "optimistic-volatile"),
+    ] {
+        let proxy = Proxy::start(server.addr()).expect("a proxy");
+        proxy.always(command, fault);
+        assert_refused(run(&*patient_client_at(driver, proxy.url()), "job", HOUR), policy);
+    }
+    let (command_set, confirm) = (CommandSet::Redis, Some(Confirm::none()));
+    let stated = Config { command_set, confirm, ..Config::patient(server.url()) };
+    assert_refused(run(&*driver.connect(&stated).expect("a client"), "job", HOUR), "volatile-lru");
 }
 
 fn server_that_hides_its_eviction_or_is_accepted_is_not_refused(driver: &dyn Driver) {
-    let server = server("noeviction");
-    server.evict_all("allkeys-lru");
+    let server = server("allkeys-lru");
     let denied = Fault::Answer(b"-NOPERM no permissions\r\n".to_vec());
     let faults = [None, Some(denied), Some(Fault::Unknown), Some(Fault::LoseRequest)];
     for (at, fault) in faults.into_iter().enumerate() {
-        let proxy = Proxy::start(server.addr()).expect("a proxy");
-        let config = Config { accepts_eviction: fault.is_none(), ..Config::patient(proxy.url()) };
-        if let Some(fault) = fault {
-            proxy.always("INFO", fault);
+        for command_set in [CommandSet::Detect, CommandSet::Redis] {
+            let proxy = Proxy::start(server.addr()).expect("a proxy");
+            let accepts_eviction = fault.is_none();
+            let config = Config { accepts_eviction, command_set, ..Config::patient(proxy.url()) };
+            if let Some(fault) = &fault {
+                proxy.always("INFO", fault.clone());
+            }
+            let (client, key) =
+                (driver.connect(&config).expect("a client"), format!("{command_set:?}{at}"));
+            run(&*client, &key, HOUR).expect("a run");
+            push(&*client, &ValueOptions::new(format!("{key}:v"))).expect("an update");
+            assert!(!accepts_eviction || proxy.count("INFO stats") == 0);
         }
-        let client = driver.connect(&config).expect("a client");
-        run(&*client, &format!("job{at}"), b"done").expect("a run");
-        push(&*client, &format!("v{at}")).expect("an update");
-        assert!(!config.accepts_eviction || proxy.count("INFO stats") == 0);
     }
 }

@@ -67,8 +67,8 @@ fn evicted_keys_are_critical_where_the_policy_or_the_limit_is_not_disclosed() {
     assert_eq!(eviction(corrected), None);
     let no_limit = bytes("evicted_keys:3\r\nmaxmemory:0\r\nmaxmemory_policy:allkeys-lru\r\n");
     let report = Examination::of_server("a:6379", diagnosis(&[("INFO", no_limit)]), None).report;
-    let reason = "the policy allkeys-lru evicts any key, locks too, and has evicted 3 keys, so \
-                  clients that do not accept eviction refuse locks and new runs";
+    let reason = "the policy allkeys-lru has evicted 3 keys, although the server shows no \
+                  `maxmemory`, so it may evict locks and records too";
     assert_eq!((report.worst(), &*report.findings[0].reason), (Some(Severity::Critical), reason));
 }
 

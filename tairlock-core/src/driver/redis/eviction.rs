@@ -1,50 +1,80 @@
 //! Applies the rules of [`Eviction`](crate::proto::Eviction) to the connections of one server.
 
-use super::endpoint::Endpoint;
+use super::endpoint::{Endpoint, Source};
 use crate::{
     BackendError,
     dialect::{self, Reply},
     driver::lock,
     op::{Op, QueueEntry, Response},
-    proto::{EVICTION_REMEDY, Missing, Victims},
+    proto::{EVICTION_REMEDY, EvictionReport, Missing, Victims},
     telemetry::log_server_can_evict,
     time::Timestamp,
 };
 
+const ALLOW_INFO: &str = "allow `+info`; or make sure of `maxmemory-policy noeviction`, and end \
+    this warning by `accept_eviction(true)` (for `from_env`: TAIRLOCK_ACCEPT_EVICTION=1)";
+
+/// Returns whether a caller may create a key because the reply to `op` shows it missing.
+pub(super) const fn trusts_absence(op: &Op) -> bool {
+    matches!(
+        op,
+        Op::Acquire { .. }
+            | Op::AcquireFenced { .. }
+            | Op::AcquireBatch(_)
+            | Op::Enter(_)
+            | Op::Value(_)
+            | Op::Transaction(_)
+    )
+}
+
 impl Endpoint {
-    /// Returns whether the server's eviction counts. It does wherever `INFO` may be asked.
+    /// Returns whether the server is asked about eviction: wherever `INFO` may be sent, or has answered.
     pub(super) fn watches_eviction(&self) -> bool {
-        !self.settings.accepts_eviction && self.replicas.lock().may_list()
+        !self.settings.accepts_eviction
+            && (lock(&self.eviction).has_report() || self.replicas.lock().may_list())
     }
 
-    /// Returns whether a pipeline that is sent `now` must ask about eviction.
-    pub(super) fn asks_eviction(&self, now: Timestamp) -> bool {
-        let has_listed = self.replicas.lock().has_listed();
-        self.watches_eviction() && lock(&self.eviction).is_due(now, has_listed)
-    }
-
-    pub(super) fn can_evict(&self) -> bool {
-        lock(&self.eviction).can_evict()
+    /// Returns whether a connection that sends no probes must open with the first question.
+    ///
+    /// A proxy may hang up at it, so it needs a connection that can be replaced.
+    pub(super) fn needs_first_question(&self) -> bool {
+        self.detector.states_native_commands()
+            && !matches!(&self.source, Source::Given(it) if !it.reconnects())
+            && self.watches_eviction()
+            && !lock(&self.eviction).knows_question()
     }
 
     /// Takes the `replies` to a [`dialect::query_eviction`] that was sent at `asked_at`.
     pub(super) fn on_eviction(&self, replies: &[Reply], asked_at: Timestamp) {
-        let Ok(report) = dialect::parse_eviction(replies) else { return };
-        let is_news = lock(&self.eviction).on_report(report, asked_at, self.now());
-        if is_news {
-            let takes_all = report.is_some_and(|it| it.victims == Victims::All);
-            let evicts = if takes_all { "any key" } else { "keys with a TTL" };
-            log_server_can_evict(&self.address(), evicts, EVICTION_REMEDY);
+        let Ok(report) = dialect::parse_eviction(replies) else {
+            return lock(&self.eviction).on_inconclusive();
+        };
+        let warning = match (report.as_ref().map(EvictionReport::victims), replies) {
+            (Some(Victims::All), _) => Some(("any key", EVICTION_REMEDY)),
+            (Some(Victims::Expiring), _) => Some(("keys with a TTL", EVICTION_REMEDY)),
+            (None, [Reply::Error(_), ..]) => {
+                Some(("keys unnoticed, as it denies INFO", ALLOW_INFO))
+            }
+            _ => None,
+        };
+        let is_of_any_shard = !self.replicas.lock().may_list();
+        lock(&self.eviction).on_report(report, is_of_any_shard, asked_at, self.now());
+        if let Some((evicts, remedy)) = warning.filter(|_| lock(&self.eviction).announce()) {
+            log_server_can_evict(&self.address(), evicts, remedy);
         }
     }
 
-    /// As [`Eviction::check`](crate::proto::Eviction::check).
-    pub(super) fn check_missing(&self, missing: Missing) -> Result<(), BackendError> {
-        if !self.watches_eviction() {
-            return Ok(());
+    /// As [`Backend::check_missing`](crate::driver::backend::Backend::check_missing).
+    pub(super) fn check_missing(&self, missing: Missing) -> Result<bool, BackendError> {
+        if self.settings.accepts_eviction {
+            return Ok(true);
         }
-        let checked = lock(&self.eviction).check(missing, self.now());
-        checked.map_err(|error| error.at_address(&self.address()))
+        let (now, eviction) = (self.now(), lock(&self.eviction));
+        let is_stale = matches!(missing, Missing::Value(it) if eviction.is_stale_for(it, now));
+        let (checked, has_asked) = (eviction.check(missing, now), eviction.knows_question());
+        drop(eviction);
+        checked.map_err(|error| error.at_address(&self.address()))?;
+        Ok(!is_stale && (has_asked || self.has_opened()))
     }
 
     /// Returns the `response` to `op`, with errors in the place of grants that prove nothing.
@@ -71,7 +101,7 @@ impl Endpoint {
                 ),
             ) => {
                 let checked = self.check_missing(Missing::Lock(ttl.as_duration()));
-                checked.map(|()| grant).map_err(BackendError::into_ambiguous)
+                checked.map(|_| grant).map_err(BackendError::into_ambiguous)
             }
             (_, response) => response,
         }

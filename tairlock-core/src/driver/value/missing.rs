@@ -1,36 +1,39 @@
-//! The check that a value's default takes the place of no evicted value.
+//! The check that a call creates no value which the server can evict, or may have evicted.
 
 use crate::{
-    BackendError, Expiry,
+    BackendError, Expiry, Key,
     driver::client::ClientCore,
     op::{Op, Response},
     proto::Missing,
-    value::ValueRequest,
 };
 
-/// Checks the default of `request`, whose value the server has just reported missing.
-pub(super) fn check_default(
-    client: &ClientCore,
-    request: &ValueRequest,
-) -> Result<(), BackendError> {
-    let may_expire = matches!(request.expiry, Expiry::After(_) | Expiry::Keep);
-    match request.default {
-        Some(_) => client.backend.check_missing(&request.key, Missing::Value { may_expire }),
-        None => Ok(()),
-    }
+/// Returns whether the last replies allow a new value with `expiry` at `key`.
+///
+/// Otherwise the caller reads the value first. It may exist, or the server may have been repaired,
+/// and a call that was refused without a request would never learn of either.
+pub(super) fn may_create(client: &ClientCore, key: &Key, expiry: Expiry) -> bool {
+    matches!(client.backend.check_missing(key, Missing::Value(expiry)), Ok(true))
 }
 
-/// Repeats a failed [`check_default`] after a read, because the client's copy may be old.
-///
-/// An update that is refused on that copy sends nothing. So it would never learn that the value
-/// has been restored, or that the server has been repaired.
-pub(super) async fn check_default_again(
+/// Checks a new value with `expiry` at `key`, which the server has just reported missing.
+pub(super) fn check_creation(
     client: &ClientCore,
-    request: &ValueRequest,
+    key: &Key,
+    expiry: Expiry,
 ) -> Result<(), BackendError> {
-    match client.request(Op::Value(request.read()), true).await {
-        Ok(Ok(Response::Current(_))) => Ok(()),
-        Ok(Err(error)) => Err(error),
-        _ => check_default(client, request),
+    client.backend.check_missing(key, Missing::Value(expiry)).map(drop)
+}
+
+/// Sends `read`, and checks that the value at `key` exists or may be created.
+pub(super) async fn check_after(
+    read: Op,
+    client: &ClientCore,
+    key: &Key,
+    expiry: Expiry,
+) -> Result<(), BackendError> {
+    match client.request(read, true).await {
+        Ok(Ok(Response::Current(_) | Response::Fenced(_))) => Ok(()),
+        Ok(Err(error)) => Err(error.into_unsent()),
+        _ => check_creation(client, key, expiry),
     }
 }

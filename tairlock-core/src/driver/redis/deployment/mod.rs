@@ -11,8 +11,8 @@ mod tests;
 mod url;
 
 pub use environment::{
-    Environment, check_ignored_variables, is_on, parse_confirm, parse_time, read_command_set,
-    read_confirm, read_switch, read_ttl,
+    Environment, check_ignored_variables, parse_confirm, parse_switch, parse_time,
+    read_command_set, read_confirm, read_switch, read_ttl,
 };
 pub use prefix::check_prefix_variable;
 use redis::Client;

@@ -249,6 +249,17 @@ fn empty_switch_is_no_choice() {
 }
 
 #[test]
+fn switch_that_is_neither_on_nor_off_is_an_error() {
+    for name in ["ACCEPT_EVICTION", "CONFIRM_WRITES", "CLUSTER", "QUORUM"] {
+        for value in ["never", "flase", "2", "disabled"] {
+            let text = environment(&[(name, value)]).unwrap_err().to_string();
+            let expected = format!("TAIRLOCK_{name} is neither on nor off; write 1 or 0");
+            assert!(text.contains(&expected), "{text}");
+        }
+    }
+}
+
+#[test]
 fn variable_sets_each_command_set() {
     use crate::CommandSet::{Detect, Redis, Scripts, Tair, Valkey};
 

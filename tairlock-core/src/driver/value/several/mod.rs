@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub use set::{Member, Stored, ValueSet};
 use turn::{Turn, Waited};
 
-use super::missing::check_default;
+use super::missing::check_creation;
 use crate::{
     ConfigError, Error, Key, Lease, Operation,
     client::state::ClientState,
@@ -152,7 +152,7 @@ impl SeveralValues {
             let outcome = self.send(client, read, None).await?;
             (self.stored, self.is_replicated) = (self.found(outcome, Operation::Read)?, false);
         }
-        self.check_defaults(client)?;
+        self.check_missing(client)?;
         if let Some(turn) = &self.turn {
             // A slow body that has lost once would lose again, and one with a single attempt cannot afford to lose.
             let ValueRequest { attempts, timeout, .. } = *self.first();
@@ -164,12 +164,12 @@ impl SeveralValues {
         Ok(self.stored.as_deref().unwrap_or_default().iter())
     }
 
-    /// Checks that no default of an update takes the place of an evicted value.
-    fn check_defaults(&mut self, client: &ClientCore) -> Result<(), Error> {
+    /// Checks that the missing values of an update may be created.
+    fn check_missing(&mut self, client: &ClientCore) -> Result<(), Error> {
         let is_update = self.telemetry.is_some();
         let values = self.values.iter().zip(self.stored.iter().flatten());
         let mut missing = values.filter(|(_, stored)| is_update && stored.is_none());
-        match missing.try_for_each(|((request, _), _)| check_default(client, request)) {
+        match missing.try_for_each(|((it, _), _)| check_creation(client, &it.key, it.expiry)) {
             Err(error) => self.found(TransactionOutcome::Failed(error), Operation::Read).map(drop),
             Ok(()) => Ok(()),
         }

@@ -1,0 +1,179 @@
+use super::*;
+use crate::token::random::SplitMix64;
+
+const TEN: Duration = Duration::from_secs(10);
+const GB: u64 = 1_000_000_000;
+
+fn at(millis: u64) -> Timestamp {
+    Timestamp::default() + Duration::from_millis(millis)
+}
+
+/// Returns the report of a server with a gigabyte of room.
+fn report(policy: &str, evicted: u64) -> EvictionReport {
+    EvictionReport { policy: policy.into(), limit: Some(2 * GB), used: Some(GB), evicted }
+}
+
+fn volatile(evicted: u64) -> EvictionReport {
+    report("volatile-lru", evicted)
+}
+
+fn told_by(is_of_any_shard: bool, reports: &[(u64, EvictionReport)]) -> Eviction {
+    let mut eviction = Eviction::default();
+    for (millis, report) in reports {
+        eviction.on_report(Some(report.clone()), is_of_any_shard, at(*millis), at(*millis));
+    }
+    eviction
+}
+
+fn told(reports: &[(u64, EvictionReport)]) -> Eviction {
+    told_by(false, reports)
+}
+
+fn refused(eviction: &Eviction, millis: u64) -> Vec<&'static str> {
+    let kinds = [
+        ("lock", Missing::Lock(TEN)),
+        ("cart", Missing::Value(TEN.into())),
+        ("run", Missing::Record(TEN.into())),
+        ("balance", Missing::Value(Expiry::Unstated)),
+        ("forever", Missing::Record(Expiry::Persist)),
+    ];
+    kinds.iter().filter(|(_, it)| eviction.check(*it, at(millis)).is_err()).map(|it| it.0).collect()
+}
+
+#[test]
+fn settings_alone_decide_on_what_must_last() {
+    for evicted in [0, 7] {
+        let all = &["run", "balance", "forever"][..];
+        for (report, expected) in [
+            (report("noeviction", evicted), &[][..]),
+            (volatile(evicted), &["run"]),
+            (EvictionReport { limit: None, ..volatile(evicted) }, &["run"]),
+            (report("allkeys-lru", evicted), all),
+            (report("eviction", evicted), all),
+            (EvictionReport { limit: Some(0), ..report("allkeys-lru", evicted) }, &[]),
+        ] {
+            assert_eq!(refused(&told(&[(0, report.clone())]), 0), expected, "{report:?}");
+        }
+    }
+}
+
+#[test]
+fn refusal_names_the_policy_and_the_repair() {
+    for (evicted, advises_stop) in [(0, false), (7, true)] {
+        let eviction = told(&[(0, volatile(evicted))]);
+        let text = eviction.check(Missing::Record(TEN.into()), at(0)).unwrap_err().to_string();
+        assert!(
+            text.contains("policy volatile-lru") && text.contains("policy noeviction"),
+            "{text}"
+        );
+        assert_eq!(text.contains("stop the retries"), advises_stop, "{text}");
+    }
+}
+
+#[test]
+fn doubt_lasts_for_a_lifetime_and_outlasts_a_new_count() {
+    let eviction = told(&[(0, volatile(1)), (5_000, volatile(2)), (9_000, volatile(0))]);
+    assert_eq!(refused(&eviction, 14_999), ["lock", "cart", "run"]);
+    assert_eq!(refused(&eviction, 15_000), ["run"]);
+    for expiry in [Duration::from_secs(30 * 86_400).into(), Expiry::Keep] {
+        let passes = |millis| eviction.check(Missing::Value(expiry), at(millis)).is_ok();
+        assert_eq!([64_999, 65_000].map(passes), [false, true], "at most a minute");
+    }
+}
+
+#[test]
+fn repair_leaves_only_the_doubt_of_locks() {
+    let eviction = told(&[(0, report("allkeys-lru", 0)), (1_000, report("noeviction", 7))]);
+    assert_eq!([1_000, 11_000].map(|it| refused(&eviction, it)), [&["lock"][..], &[]]);
+}
+
+#[test]
+fn new_client_watches_only_a_nearly_full_server_that_has_evicted() {
+    let full = |evicted| EvictionReport { used: Some(GB * 18 / 10), ..volatile(evicted) };
+    let watch = |eviction: &Eviction, millis| {
+        eviction.check(Missing::Lock(TEN), at(millis)).map_err(|it| it.watch())
+    };
+    assert_eq!(watch(&told(&[(0, full(0))]), 0), Ok(()));
+    let old = told(&[(0, full(7))]);
+    assert_eq!(watch(&old, 1_999), Err(Some(Duration::from_millis(1))));
+    assert_eq!(watch(&old, 2_000), Ok(()));
+    assert_eq!(watch(&told(&[(0, full(7)), (1_000, full(8))]), 1_000), Err(None));
+}
+
+#[test]
+fn shards_failovers_and_late_answers_are_no_evictions() {
+    let counts = [(0, 7), (1, 3), (2, 7)];
+    let shards = counts.map(|(at, it)| (at, volatile(it)));
+    assert_eq!(refused(&told_by(true, &shards), 2), ["run"]);
+    assert_eq!(refused(&told(&shards), 2), ["lock", "cart", "run"]);
+    assert!(refused(&told(&counts.map(|(at, it)| (at, report("noeviction", it)))), 2).is_empty());
+    assert_eq!(refused(&told(&[(2, volatile(7)), (1, volatile(3))]), 2), ["run"]);
+    assert_eq!(refused(&told(&[(2, volatile(7)), (1, volatile(8))]), 2), ["lock", "cart", "run"]);
+}
+
+#[test]
+fn server_is_asked_as_often_as_its_free_memory_can_fill() {
+    let hidden = |evicted| EvictionReport { limit: None, ..volatile(evicted) };
+    for (reports, due, outdated) in [
+        (vec![report("noeviction", 0)], 1_000, None),
+        (vec![volatile(7)], 50, Some(100)),
+        (vec![EvictionReport { used: Some(3 * GB), ..volatile(0) }], 0, Some(0)),
+        (vec![volatile(0), volatile(1)], 0, Some(0)),
+        (vec![hidden(7)], 1_000, None),
+        (vec![hidden(0), hidden(1)], 0, Some(0)),
+    ] {
+        let eviction = told(&reports.iter().map(|it| (0, it.clone())).collect::<Vec<_>>());
+        let first = |holds: &dyn Fn(Timestamp) -> bool| (0..2_000).find(|it| holds(at(*it)));
+        assert_eq!(first(&|now| eviction.is_due(now, true)), Some(due), "{reports:?}");
+        assert_eq!(first(&|now| eviction.is_due(now, false)), Some(1_000), "{reports:?}");
+        assert_eq!(first(&|now| eviction.is_outdated(now)), outdated, "{reports:?}");
+    }
+}
+
+#[test]
+fn server_is_asked_again_only_if_it_may_answer() {
+    let mut eviction = Eviction::default();
+    assert!(!eviction.is_due(at(0), true), "a proxy may hang up at the question");
+    eviction.on_inconclusive();
+    assert!(eviction.is_due(at(0), false));
+    eviction.on_report(None, false, at(0), at(0));
+    assert!(!eviction.is_due(at(60_000), true), "it hides its policy");
+    assert!(refused(&eviction, 0).is_empty());
+}
+
+/// A cache fills the server at random speeds, and a rival asks for a held lock at random times,
+/// with replies that take any time.
+#[test]
+fn no_history_grants_a_lock_whose_evicted_holder_may_still_work() {
+    let mut grants = 0;
+    for seed in 0..2_000 {
+        let mut random = SplitMix64(seed);
+        let mut below = |bound: u64| random.next() % bound;
+        let limit = GB / 100 * (1 + below(3_000));
+        let (mut used, mut evicted, mut evicted_at) = (limit / 2, 0, None);
+        let (mut eviction, mut now) = (Eviction::default(), 0);
+        let answer = |used, evicted| {
+            Some(EvictionReport { limit: Some(limit), used: Some(used), ..volatile(evicted) })
+        };
+        eviction.on_report(answer(used, evicted), false, at(0), at(0));
+        for _ in 0..100 {
+            let scale = 1 << below(13);
+            let mut time = || below(scale);
+            let sent = now + time();
+            let replied = sent + time();
+            let speed = if below(8) == 0 { below(FASTEST_FILL * 1_000) } else { 0 };
+            used += speed * (replied - now);
+            if used > limit {
+                (used, evicted, evicted_at) = (below(limit), evicted + 1, Some(replied));
+            }
+            now = replied;
+            if eviction.is_due(at(sent), true) || eviction.is_outdated(at(now)) {
+                eviction.on_report(answer(used, evicted), false, at(sent), at(now));
+            }
+            let is_granted = eviction.check(Missing::Lock(TEN), at(now)).is_ok();
+            assert_eq!(is_granted, evicted_at.is_none_or(|it| now - it >= 10_000), "seed {seed}");
+            grants += u32::from(is_granted);
+        }
+    }
+    assert!((50_000..190_000).contains(&grants), "{grants} of 200,000");
+}
