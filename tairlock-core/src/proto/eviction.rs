@@ -236,13 +236,13 @@ impl Eviction {
         let (takes_all, mut cause) = (self.victims == Some(Victims::All), None);
         let danger = match missing {
             Missing::Lock(ttl) => {
-                let watch = self.watched_until.since(now);
                 // After its TTL, the holder of an evicted lock knows that it has lost it.
-                let is_doubted = self.has_evicted_within(ttl, now);
-                if !is_doubted && watch.is_zero() {
+                let doubt = self.evicted_at.map_or(Duration::ZERO, |at| (at + ttl).since(now));
+                let left = doubt.max(self.watched_until.since(now));
+                if left.is_zero() {
                     return Ok(());
                 }
-                cause = Some(Cause::Evicted { watch: (!is_doubted).then_some(watch) });
+                cause = Some(Cause::Evicted { left, is_watch: doubt.is_zero() });
                 "has evicted keys, so a free lock may still have a holder for one TTL"
             }
             _ if !self.can_evict() => return Ok(()),

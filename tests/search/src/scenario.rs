@@ -309,12 +309,12 @@ impl Scenario {
     /// eviction one TTL.
     pub fn recovery_deadline(&self) -> Duration {
         let end = self.troubles.iter().map(Trouble::end).max().unwrap_or(ONSET);
-        let backlog: Duration = self.troubles.iter().map(|it| it.lasts).sum();
+        let evicts = self.troubles.iter().any(|it| it.kind == Kind::Eviction);
+        let doubt = if evicts { self.ttl } else { Duration::ZERO };
+        let backlog = doubt + self.troubles.iter().map(|it| it.lasts).sum::<Duration>();
         let spare = self.capacity.map(|it| it - 1.0).filter(|&it| it > 0.0);
         let is_lost = self.troubles.iter().any(|it| matches!(it.kind, Kind::LostReplica(_)));
         let pause = if is_lost { self.grace() } else { Duration::ZERO };
-        let evicts = self.troubles.iter().any(|it| it.kind == Kind::Eviction);
-        let doubt = if evicts { self.ttl } else { Duration::ZERO };
         end + pause
             + doubt
             + ms(10_000)

@@ -182,7 +182,7 @@ fn waiter_gets_no_evicted_lock(driver: &dyn Driver) {
         wait_until("a waiter", || holder.waiters(b"k").is_ok_and(|count| count == 1));
         server.evict_all();
         proxy.clear();
-        wait_until("further attempts", || proxy.count("INFO stats") > 3 || waiting.is_finished());
+        wait_until("a doubted grant", || proxy.count("INFO stats") > 1 || waiting.is_finished());
         waiter.close();
         let error = waiting.join().expect("no panic").expect_err("no grant");
         // For a moment, the server is really full.
