@@ -64,10 +64,10 @@ impl Detector {
         Self { options, closed: AtomicU8::new(0), has_tair_strings: AtomicBool::new(false) }
     }
 
-    /// Returns whether the program states a command set, and not the one for proxies.
+    /// Returns whether the program has chosen the command set for proxies, which sends no `INFO`.
     #[must_use]
-    pub const fn states_native_commands(&self) -> bool {
-        !matches!(self.options.command_set, CommandSet::Detect | CommandSet::Scripts)
+    pub const fn states_scripts(&self) -> bool {
+        matches!(self.options.command_set, CommandSet::Scripts)
     }
 
     /// Returns the prefix of the key that is probed.
@@ -107,6 +107,12 @@ impl ConnectionDetection<'_> {
     /// Begins with `PING`, which shows whether the server has admitted the connection.
     pub const fn ping_first(&mut self) {
         self.pings = true;
+    }
+
+    /// Returns whether no batch will be one that [`is_probing`](Self::is_probing).
+    #[must_use]
+    pub const fn is_careful(&self) -> bool {
+        self.probes.is_none() || self.closed >= MAX_PROBED
     }
 
     /// Returns whether the next batch has commands that a server may not know, so that further ones may join them.

@@ -14,8 +14,8 @@ use super::replicas::LOOK_INTERVAL;
 use crate::{BackendError, BackendErrorKind, Expiry, error::cause::Cause, time::Timestamp};
 
 /// The ways out of a refusal.
-pub(crate) const EVICTION_REMEDY: &str = "move any cache to another server and set \
-    `maxmemory-policy noeviction`; or accept lost locks and repeated work by \
+pub(crate) const EVICTION_REMEDY: &str = "move any cache to another server, delete its keys, and \
+    set `maxmemory-policy noeviction`; or accept lost locks and repeated work by \
     `accept_eviction(true)` (for `from_env`: TAIRLOCK_ACCEPT_EVICTION=1)";
 
 /// More bytes than a server can fill in a microsecond.
@@ -262,10 +262,18 @@ impl Eviction {
                 "has just evicted keys, so a missing value may not have expired yet"
             }
         };
-        let policy = report.policy.escape_debug();
-        let text = format!("with `maxmemory-policy {policy}`, the server {danger}");
+        let (text, remedy) =
+            match (Victims::of_policy(&report.policy), report.policy.escape_debug()) {
+                (Victims::None, _) => {
+                    (format!("the server {danger}"), "it is repaired, so try again then")
+                }
+                (_, policy) => (
+                    format!("with `maxmemory-policy {policy}`, the server {danger}"),
+                    EVICTION_REMEDY,
+                ),
+            };
         let error = BackendError::new(BackendErrorKind::OutOfMemory, text);
-        Err(error.with_cause(cause).with_hint(EVICTION_REMEDY))
+        Err(error.with_cause(cause).with_hint(remedy))
     }
 }
 

@@ -70,6 +70,8 @@ impl Witness {
     ) -> Option<(u32, Shortfall)> {
         let connected = match (self, connected) {
             (Self::Absent(reason), _) => return Some((all, reason.clone())),
+            // A list would not shorten the period.
+            (Self::Period, None) => return Some((all, Shortfall::Replicas)),
             (_, None) => return Some((all, Shortfall::HiddenReplicas)),
             (_, Some(connected)) => connected,
         };
@@ -153,7 +155,7 @@ mod tests {
             (Witness::Cluster, CONFIRM, 0, Some(0), Some(Census::Unknown(Proxy)), Some((2, Proxy))),
             (Witness::Period, automatic, 1, Some(1), None, Some((2, Replicas))),
             (Witness::Period, automatic, 2, Some(3), None, Some((3, Replicas))),
-            (Witness::Period, CONFIRM, 0, None, None, Some((2, HiddenReplicas))),
+            (Witness::Period, CONFIRM, 0, None, None, Some((2, Replicas))),
         ] {
             let found = witness.demand(confirm, 2, acked, connected, census.as_ref());
             assert_eq!(found, demand, "{witness:?}");

@@ -34,7 +34,7 @@ impl Change {
         before: &Finding,
         now: &Finding,
     ) -> Option<Self> {
-        if before.is_unprotected {
+        if before.is_unprotected || has_missed_eviction(scenario, before, now) {
             return None;
         }
         let is_at_a_limit = scenario.has_small_server() || scenario.has_slow_replies();
@@ -49,6 +49,13 @@ impl Change {
             None
         }
     }
+}
+
+/// Returns whether the baseline was clean only because it granted locks that it had to doubt.
+fn has_missed_eviction(scenario: &Scenario, before: &Finding, now: &Finding) -> bool {
+    scenario.troubles.iter().any(|it| it.kind == Kind::Eviction)
+        && (before.verdict, now.verdict) == (Verdict::Clean, Verdict::Recovered)
+        && now.evidence.contains("has evicted keys")
 }
 
 /// Returns whether a confirmed call has timed out in a stall that is exactly as long as its reply

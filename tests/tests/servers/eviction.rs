@@ -286,7 +286,7 @@ fn value_that_expires_is_doubted_after_an_eviction(driver: &dyn Driver) {
 }
 
 #[test]
-fn value_that_must_last_is_refused_among_several() {
+fn only_an_update_that_creates_a_lasting_value_is_refused() {
     let server = server("allkeys-lru");
     let builder = tairlock_sync::Client::builder().url(server.url());
     let client = builder.connect_timeout(HANG_TIMEOUT).response_timeout(HANG_TIMEOUT).build();
@@ -301,6 +301,14 @@ fn value_that_must_last_is_refused_among_several() {
         })
     };
     assert_refused(add(), "must last");
+    let [one, other] = ["c", "d"].map(|key| client.versioned::<u64>(key));
+    let missing = one.update(|_| Ok::<_, Error>(()));
+    assert!(matches!(missing, Err(Error::NotFound { .. })), "{missing:?}");
+    one.update_option(|_| Ok::<_, Error>(())).expect("an update that creates nothing");
+    assert_refused(one.update_option(|it| Ok::<_, Error>(it.replace(1))), "must last");
+    let both = tairlock_sync::Values::new(vec![one, other]);
+    let missing = both.update(|_| Ok::<_, Error>(()));
+    assert!(matches!(missing, Err(Error::NotFound { .. })), "{missing:?}");
     set(&server, "maxmemory-policy", "noeviction");
     wait_until("an update after the repair", || add().is_ok());
     assert_eq!(add().expect("a further update"), 2);
@@ -318,6 +326,9 @@ fn policy_counts_wherever_info_shows_it(driver: &dyn Driver) {
         proxy.always(command, fault);
         assert_refused(run(&*patient_client_at(driver, proxy.url()), "job", HOUR), policy);
     }
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    (0..2).for_each(|_| proxy.once("COMMAND", Fault::LoseRequest));
+    assert_refused(run(&*patient_client_at(driver, proxy.url()), "job", HOUR), "volatile-lru");
     let (command_set, confirm) = (CommandSet::Redis, Some(Confirm::none()));
     let stated = Config { command_set, confirm, ..Config::patient(server.url()) };
     assert_refused(run(&*driver.connect(&stated).expect("a client"), "job", HOUR), "volatile-lru");

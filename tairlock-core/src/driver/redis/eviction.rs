@@ -11,8 +11,12 @@ use crate::{
     time::Timestamp,
 };
 
-const ALLOW_INFO: &str = "allow `+info`; or make sure of `maxmemory-policy noeviction`, and end \
-    this warning by `accept_eviction(true)` (for `from_env`: TAIRLOCK_ACCEPT_EVICTION=1)";
+/// What a server that denies `INFO` may evict, and the remedy.
+const DENIED: (&str, &str) = (
+    "keys unnoticed, as it denies INFO",
+    "allow `+info`; or make sure of `maxmemory-policy noeviction`, and end this warning by \
+     `accept_eviction(true)` (for `from_env`: TAIRLOCK_ACCEPT_EVICTION=1)",
+);
 
 /// Returns whether a caller may create a key because the reply to `op` shows it missing.
 pub(super) const fn trusts_absence(op: &Op) -> bool {
@@ -34,11 +38,11 @@ impl Endpoint {
             && (lock(&self.eviction).has_report() || self.replicas.lock().may_list())
     }
 
-    /// Returns whether a connection that sends no probes must open with the first question.
+    /// Returns whether a connection without the usual probes must open with the first question.
     ///
     /// A proxy may hang up at it, so it needs a connection that can be replaced.
     pub(super) fn needs_first_question(&self) -> bool {
-        self.detector.states_native_commands()
+        !self.detector.states_scripts()
             && !matches!(&self.source, Source::Given(it) if !it.reconnects())
             && self.watches_eviction()
             && !lock(&self.eviction).knows_question()
@@ -52,14 +56,21 @@ impl Endpoint {
         let warning = match (report.as_ref().map(EvictionReport::victims), replies) {
             (Some(Victims::All), _) => Some(("any key", EVICTION_REMEDY)),
             (Some(Victims::Expiring), _) => Some(("keys with a TTL", EVICTION_REMEDY)),
-            (None, [Reply::Error(_), ..]) => {
-                Some(("keys unnoticed, as it denies INFO", ALLOW_INFO))
-            }
+            (None, [Reply::Error(_), ..]) => Some(DENIED),
             _ => None,
         };
         let is_of_any_shard = !self.replicas.lock().may_list();
         lock(&self.eviction).on_report(report, is_of_any_shard, asked_at, self.now());
-        if let Some((evicts, remedy)) = warning.filter(|_| lock(&self.eviction).announce()) {
+        warning.into_iter().for_each(|it| self.warn_of_eviction(it));
+    }
+
+    /// Notes that a proxy ends its connections at the question.
+    pub(super) fn on_question_lost(&self) {
+        self.warn_of_eviction(DENIED);
+    }
+
+    fn warn_of_eviction(&self, (evicts, remedy): (&str, &str)) {
+        if lock(&self.eviction).announce() {
             log_server_can_evict(&self.address(), evicts, remedy);
         }
     }

@@ -124,7 +124,7 @@ impl<'a> WaitDriver<'a> {
                 let at = connection.now();
                 let batch = wait_pipeline::commands(endpoint, request, &self.key, self.may_list);
                 let replies = connection.send_without_questions(batch, deadline).await?;
-                if endpoint.replicas.lock().must_probe(self.machine.record()) {
+                if self.machine.must_probe(&mut endpoint.replicas.lock(), connection.now()) {
                     office.look_for_successor().await?;
                 }
                 if connection.is_broken() {

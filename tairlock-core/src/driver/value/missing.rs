@@ -5,6 +5,7 @@ use crate::{
     driver::client::ClientCore,
     op::{Op, Response},
     proto::Missing,
+    value::ValueRequest,
 };
 
 /// Returns whether the last replies allow a new value with `expiry` at `key`.
@@ -22,6 +23,18 @@ pub(super) fn check_creation(
     expiry: Expiry,
 ) -> Result<(), BackendError> {
     client.backend.check_missing(key, Missing::Value(expiry)).map(drop)
+}
+
+/// Checks that an update of `request` may create its value, which was last seen missing.
+pub(super) async fn check_update(
+    client: &ClientCore,
+    request: &ValueRequest,
+) -> Result<(), BackendError> {
+    if may_create(client, &request.key, request.expiry) {
+        return Ok(());
+    }
+    // On the heap, because it is rare, and every update's future would hold room for it.
+    Box::pin(check_after(Op::Value(request.read()), client, &request.key, request.expiry)).await
 }
 
 /// Sends `read`, and checks that the value at `key` exists or may be created.

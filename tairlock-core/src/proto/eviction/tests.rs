@@ -85,6 +85,8 @@ fn doubt_lasts_for_a_lifetime_and_outlasts_a_new_count() {
 fn repair_leaves_only_the_doubt_of_locks() {
     let eviction = told(&[(0, report("allkeys-lru", 0)), (1_000, report("noeviction", 7))]);
     assert_eq!([1_000, 11_000].map(|it| refused(&eviction, it)), [&["lock"][..], &[]]);
+    let text = eviction.check(Missing::Lock(TEN), at(1_000)).unwrap_err().to_string();
+    assert!(text.contains("try again") && !text.contains("noeviction"), "{text}");
 }
 
 #[test]

@@ -97,6 +97,8 @@ struct Hints {
     is_paused: bool,
     /// Whether it has missed a stated number, which no end of a period lowers.
     is_below_floor: bool,
+    /// Whether the last `WAIT` had all remembered replicas, and lacked only a stated one.
+    is_only_stated: bool,
 }
 
 /// The record of one grace period, and what this client does for it.
@@ -158,10 +160,11 @@ impl Replicas {
         self.hints.is_paused
     }
 
-    /// Returns whether the last `WAIT` has ended with too few replicas.
+    /// Returns whether the last `WAIT` has missed a replica that every write needs. One that only a
+    /// stated number lacks holds no other write up.
     #[must_use]
     pub const fn is_lagging(&self) -> bool {
-        self.hints.is_lagging || self.hints.is_paused
+        (self.hints.is_lagging || self.hints.is_paused) && !self.hints.is_only_stated
     }
 
     /// Lets the next update be sent at once, because a simulated replica has come.
@@ -315,12 +318,6 @@ impl Replicas {
     pub fn next_duty(&mut self, of: Confirm, now: Timestamp) -> Option<Duty> {
         let Period { number, duties, .. } = self.period(of);
         duties.next(number, now)
-    }
-
-    /// Returns whether only new connections can show that the primary has been replaced, while the
-    /// record `of` a confirmation misses a replica.
-    pub fn must_probe(&mut self, of: Confirm) -> bool {
-        !self.is_hidden && !self.has_witness() && self.number(of).misses_replica()
     }
 
     /// Returns whether sentinels or other primaries can excuse a missing replica.

@@ -139,6 +139,15 @@ impl ReplicaWait {
         self.evidence.is_timely
     }
 
+    /// Returns whether a new connection must show `now` if the primary has been replaced. Nothing
+    /// else can, where no witness is asked.
+    pub fn must_probe(&self, replicas: &mut Replicas, now: Timestamp) -> bool {
+        !replicas.is_hidden
+            && !replicas.has_witness()
+            && (replicas.number(self.record()).misses_replica()
+                || self.has_missed && now.since(self.began) > Confirm::DEFAULT_TIMEOUT)
+    }
+
     /// Makes the present `WAIT` the last one, and no evidence, because its connection is outdated.
     pub const fn stop(&mut self) {
         self.is_stopped = true;
@@ -353,7 +362,11 @@ impl ReplicaWait {
         self.acks = Some(acks);
         let is_short = acked < self.request.awaited;
         self.has_missed |= is_short;
-        replicas.hints.is_lagging |= is_short && self.purpose == Purpose::Write;
+        if self.purpose == Purpose::Write {
+            replicas.hints.is_lagging |= is_short;
+            replicas.hints.is_only_stated =
+                (replicas.number(record).needed()..self.floor()).contains(&acked);
+        }
         let period = replicas.period(record);
         let (needed, timeout) = (period.number.needed(), record.effective_timeout());
         let has_usual_time = self.until.since(self.began) >= timeout;

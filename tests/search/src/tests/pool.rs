@@ -4,7 +4,7 @@ use std::{pin::pin, time::Duration};
 
 use futures_util::future::{FutureExt, join, join_all};
 use tairlock::{Client, Confirm, Error};
-use tairlock_offline::world::{simulate, sleep, spawn, timeout};
+use tairlock_offline::world::{now, simulate, sleep, spawn, timeout};
 
 use crate::{
     client::Setup,
@@ -218,6 +218,34 @@ fn connections_of_a_burst_close_in_a_pause_or_after_an_idle_minute() {
             }
         });
     }
+}
+
+#[test]
+fn lease_with_rare_renewals_outlasts_a_server_that_accepts_no_connection() {
+    simulate(0, async {
+        Servers::start(0, 1, 1);
+        let client = Setup::URL_ALONE.connect(0).await;
+        let guard = client.lock("job").ttl(ms(300_000)).acquire().await.unwrap();
+        with(|it| it.primary().closed_until = Duration::MAX);
+        sleep(ms(700_000)).await;
+        assert!(guard.is_held());
+    });
+}
+
+#[test]
+fn number_that_only_one_lock_states_holds_no_other_up() {
+    simulate(0, async {
+        Servers::start(0, 1, 1);
+        let client = Setup::URL_ALONE.connect(0).await;
+        let stated = client.lock("stated").confirm(Confirm::replicas(2)).wait(ms(60_000));
+        drop(spawn(async move { stated.acquire().await.map(drop) }));
+        for _ in 0..20 {
+            sleep(ms(370)).await;
+            let began = now();
+            _ = client.lock("other").acquire().await.unwrap();
+            assert!(now() - began < ms(100), "{:?} at {began:?}", now() - began);
+        }
+    });
 }
 
 #[test]

@@ -22,13 +22,16 @@ pub(super) async fn close(pool: Weak<Pool>, io: Arc<dyn Io>, mut ended: EventLis
     while timeout(&*io, pause, &mut ended).await.is_none() {
         let Some(pool) = pool.upgrade() else { return };
         // While no sentinel replies, nothing could replace the last connection.
-        let kept = usize::from(matches!(pool.endpoint.source, Source::Sentinels(..)));
+        let is_pinned = matches!(pool.endpoint.source, Source::Sentinels(..));
+        // Without it: a lease is renewed every two minutes, the server reaches `maxclients`
+        // meanwhile, and the renewal gets no connection.
         let now = io.now();
+        let kept = usize::from(is_pinned || now < lock(&pool.state).leases_end);
         pause = pool
             .close_idle(now - MAX_UNUSED, kept)
             .map_or(MAX_UNUSED, |it| (it + MAX_UNUSED).since(now));
         let mut state = lock(&pool.state);
-        if state.busy == 0 && Arc::strong_count(&pool.open) <= kept + 1 {
+        if state.busy == 0 && Arc::strong_count(&pool.open) <= usize::from(is_pinned) + 1 {
             state.closes_idle = false;
             return;
         }

@@ -152,7 +152,9 @@ impl SeveralValues {
             let outcome = self.send(client, read, None).await?;
             (self.stored, self.is_replicated) = (self.found(outcome, Operation::Read)?, false);
         }
-        self.check_missing(client)?;
+        // A body must not even decide on a default that takes the place of an evicted value.
+        let is_update = self.telemetry.is_some();
+        self.check_missing(client, |_, it| is_update && it.default.is_some())?;
         if let Some(turn) = &self.turn {
             // A slow body that has lost once would lose again, and one with a single attempt cannot afford to lose.
             let ValueRequest { attempts, timeout, .. } = *self.first();
@@ -164,12 +166,15 @@ impl SeveralValues {
         Ok(self.stored.as_deref().unwrap_or_default().iter())
     }
 
-    /// Checks that the missing values of an update may be created.
-    fn check_missing(&mut self, client: &ClientCore) -> Result<(), Error> {
-        let is_update = self.telemetry.is_some();
-        let values = self.values.iter().zip(self.stored.iter().flatten());
-        let mut missing = values.filter(|(_, stored)| is_update && stored.is_none());
-        match missing.try_for_each(|((it, _), _)| check_creation(client, &it.key, it.expiry)) {
+    /// Checks that each missing value may be created, if it `is_new` by its place and its request.
+    fn check_missing(
+        &mut self,
+        client: &ClientCore,
+        is_new: impl Fn(usize, &ValueRequest) -> bool,
+    ) -> Result<(), Error> {
+        let values = self.values.iter().zip(self.stored.iter().flatten()).enumerate();
+        let mut new = values.filter(|(at, ((it, _), stored))| stored.is_none() && is_new(*at, it));
+        match new.try_for_each(|(_, ((it, _), _))| check_creation(client, &it.key, it.expiry)) {
             Err(error) => self.found(TransactionOutcome::Failed(error), Operation::Read).map(drop),
             Ok(()) => Ok(()),
         }
@@ -217,6 +222,7 @@ impl SeveralValues {
         client: &ClientCore,
         changes: Vec<Change>,
     ) -> Result<bool, Error> {
+        self.check_missing(client, |at, _| matches!(changes.get(at), Some(Change::Write(_))))?;
         if let Some(turn) = &self.turn {
             turn.record(&changes);
         }
