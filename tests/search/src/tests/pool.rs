@@ -211,7 +211,8 @@ fn connections_of_a_burst_close_in_a_pause_or_after_an_idle_minute() {
             if is_pause {
                 with(|it| it.primary().replicas.clear());
                 client.lock("job").acquire().await.unwrap_err();
-                assert_eq!(open(10).await, burst - 7, "one of eight stays");
+                // The lease manager opens its own connection, to release the token once more.
+                assert_eq!(open(10).await, burst - 7 + 1, "one of eight stays");
             } else {
                 assert_eq!([open(58_000).await, open(3_000).await], [burst, burst - 8]);
                 _ = client.lock("job").try_acquire().await.unwrap().unwrap();
