@@ -156,13 +156,13 @@ impl Eviction {
     }
 
     /// Returns the time after the last answer in which nothing can be evicted. `None` means that
-    /// the server cannot evict, or hides its limit.
+    /// the server cannot evict. One that hides its limit may be full.
     fn time_to_fill(&self) -> Option<Duration> {
         let report = self.report.as_ref().filter(|_| self.can_evict())?;
         if self.asked_at.is_some_and(|at| self.has_evicted_within(AFTERMATH, at)) {
             return Some(Duration::ZERO);
         }
-        Some(Duration::from_micros(report.free()? / FASTEST_FILL))
+        Some(Duration::from_micros(report.free().unwrap_or_default() / FASTEST_FILL))
     }
 
     fn can_evict(&self) -> bool {

@@ -115,14 +115,12 @@ fn shards_failovers_and_late_answers_are_no_evictions() {
 
 #[test]
 fn server_is_asked_as_often_as_its_free_memory_can_fill() {
-    let hidden = |evicted| EvictionReport { limit: None, ..volatile(evicted) };
     for (reports, due, outdated) in [
         (vec![report("noeviction", 0)], 1_000, None),
         (vec![volatile(7)], 50, Some(100)),
         (vec![EvictionReport { used: Some(3 * GB), ..volatile(0) }], 0, Some(0)),
         (vec![volatile(0), volatile(1)], 0, Some(0)),
-        (vec![hidden(7)], 1_000, None),
-        (vec![hidden(0), hidden(1)], 0, Some(0)),
+        (vec![EvictionReport { limit: None, ..volatile(0) }], 0, Some(0)),
     ] {
         let eviction = told(&reports.iter().map(|it| (0, it.clone())).collect::<Vec<_>>());
         let first = |holds: &dyn Fn(Timestamp) -> bool| (0..2_000).find(|it| holds(at(*it)));
