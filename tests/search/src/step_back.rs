@@ -8,7 +8,7 @@ use crate::{
 
 /// The fixed seeds that chance has made worse than the baseline. On 40 other random streams, the
 /// scenario of each must serve as many calls as before. The next baseline empties the list.
-const WORSE_BY_CHANCE: &[u64] = &[];
+const WORSE_BY_CHANCE: &[u64] = &[327, 592];
 
 /// A difference between the findings of two revisions for one seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

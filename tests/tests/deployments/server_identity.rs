@@ -211,8 +211,9 @@ fn error_of_info_confirms_nothing_and_is_not_remembered(driver: &dyn Driver) {
     let client = it.client(driver, ONE);
     it.proxy.heal();
     client.value(&value("v")).update(&mut push).expect("an update");
-    it.proxy.once("INFO", Fault::Answer(TEAPOT.to_vec()));
+    it.proxy.answer("INFO", TEAPOT);
     let updated = update_in_a_pause(&it, &*client, 2);
+    it.proxy.heal();
     assert!(matches!(updated, Err(Error::MaybeCommitted { .. })), "{updated:?}");
     update_in_a_pause(&it, &*client, 2).expect("a known outcome");
 }

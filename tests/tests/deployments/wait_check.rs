@@ -184,9 +184,18 @@ fn quiet_server_needs_no_wait_for_its_tick(driver: &dyn Driver) {
     let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
     for _ in 0..5 {
         let client = client(driver, proxy.url(), CommandSet::Scripts);
+        proxy.clear();
         _ = take(&*client, &lock()).release();
+        // After the grant, the background counts the replicas on a connection of its own, and writes.
+        let commands = proxy.commands();
+        let before = || commands.iter().take_while(|it| !it.is("SET k"));
+        let count = |words| before().filter(|it| it.is(words)).count();
+        assert_eq!((count(QUICK_CHECK), count(CHECK)), (1, 0), "{:?}", proxy.texts());
+        client.close();
+        // The expiry of a barrier is a write too.
+        servers.primary().flush();
+        servers.await_sync().expect("a replica in sync");
     }
-    assert_eq!((proxy.count(QUICK_CHECK), proxy.count(CHECK)), (5, 0));
 }
 
 fn user_of_waitaof_needs_no_wait(driver: &dyn Driver) {

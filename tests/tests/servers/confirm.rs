@@ -128,8 +128,12 @@ fn grant_is_confirmed_on_its_own_connection(driver: &dyn Driver) {
         commands.iter().enumerate().filter(|(_, command)| command.to_string().starts_with("SET k"))
     {
         let after = commands[at..].iter().filter(|command| command.connection == grant.connection);
-        let next = after.map(ToString::to_string).find(|text| !text.starts_with("SET k"));
-        assert_eq!(next.as_deref(), Some("WAIT 1 300"), "after {grant}");
+        // Once a second, a look at the record comes first, and takes some of the wait's time.
+        let is_look = |text: &str| text.starts_with("INFO") || text.contains("tairlock:replicas");
+        let mut texts = after.map(ToString::to_string);
+        let next = texts.find(|it| !it.starts_with("SET k") && !is_look(it)).expect("a command");
+        let limit = next.strip_prefix("WAIT 1 ").and_then(|it| it.parse().ok());
+        assert!(limit.is_some_and(|it| (1..=300).contains(&it)), "{next} after {grant}");
         grants += 1;
         connections.insert(grant.connection);
     }

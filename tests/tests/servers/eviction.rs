@@ -174,20 +174,16 @@ fn evicted_lock_gets_no_second_holder(driver: &dyn Driver) {
 
 fn waiter_gets_no_evicted_lock(driver: &dyn Driver) {
     let server = server("volatile-lru");
-    let proxy = Proxy::start(server.addr()).expect("a proxy");
-    let [holder, waiter] = [server.url(), proxy.url()].map(|it| patient_client_at(driver, it));
+    let [holder, waiter] = [(); 2].map(|()| patient_client_at(driver, server.url()));
     let _guard = take(&*holder, &lock("k"));
     thread::scope(|scope| {
-        let waiting = scope.spawn(|| waiter.acquire(&lock("k").wait(LONG)).map(drop));
+        let waiting = scope.spawn(|| waiter.acquire(&lock("k").wait(10_000)).map(drop));
         wait_until("a waiter", || holder.waiters(b"k").is_ok_and(|count| count == 1));
         server.evict_all();
-        proxy.clear();
-        wait_until("a doubted grant", || proxy.count("INFO stats") > 1 || waiting.is_finished());
-        waiter.close();
-        let error = waiting.join().expect("no panic").expect_err("no grant");
-        // For a moment, the server is really full.
-        let is_full = error.to_string().contains("OOM");
-        assert!(is_full || matches!(error, Error::Closed), "{error}");
+        let error = waiting.join().expect("no panic").expect_err("a refusal");
+        // It is doubted, or for a moment the server is really full.
+        let kind = error.backend_error().map(tairlock::BackendError::kind);
+        assert_eq!(kind, Some(BackendErrorKind::OutOfMemory), "{error}");
     });
 }
 

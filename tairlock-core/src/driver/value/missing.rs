@@ -2,7 +2,7 @@
 
 use crate::{
     BackendError, Expiry, Key,
-    driver::client::ClientCore,
+    driver::{client::ClientCore, io::BoxFuture},
     op::{Op, Response},
     proto::Missing,
     value::ValueRequest,
@@ -25,16 +25,14 @@ pub(super) fn check_creation(
     client.backend.check_missing(key, Missing::Value(expiry)).map(drop)
 }
 
-/// Checks that an update of `request` may create its value, which was last seen missing.
-pub(super) async fn check_update(
-    client: &ClientCore,
-    request: &ValueRequest,
-) -> Result<(), BackendError> {
-    if may_create(client, &request.key, request.expiry) {
-        return Ok(());
-    }
-    // On the heap, because it is rare, and every update's future would hold room for it.
-    Box::pin(check_after(Op::Value(request.read()), client, &request.key, request.expiry)).await
+/// Reads the value of `request`, and checks that it exists or may be created.
+///
+/// It is on the heap, because it is rare, and every update's future would hold room for it.
+pub(super) fn check_update<'a>(
+    client: &'a ClientCore,
+    request: &'a ValueRequest,
+) -> BoxFuture<'a, Result<(), BackendError>> {
+    Box::pin(check_after(Op::Value(request.read()), client, &request.key, request.expiry))
 }
 
 /// Sends `read`, and checks that the value at `key` exists or may be created.

@@ -39,7 +39,7 @@ rows! {
         "not flushed during", follow;
     no_preamble: Site::single(durable()).with("aof-use-rdb-preamble no"), "loads slowly", follow;
     full_cache: Site::single(durable()).with("maxmemory-policy allkeys-lru").filled(94),
-        "evicts", follow;
+        "can evict", follow;
     nearly_full: Site::single(durable()).filled(94), "`maxmemory` is in use", follow;
     full: Site::single(durable()).filled(110), "OOM", follow;
     few_connections: Site::single(durable()).with("maxclients 30").with_idle_clients(16),

@@ -44,8 +44,8 @@ pub(super) enum Report {
     Saw(usize, Set),
     /// A write counts on a primary, and these replicas have it.
     Confirmed(usize, Set),
-    /// An attempt on a primary was refused.
-    Refused(usize, Shortfall),
+    /// An attempt on a primary was refused, which has last written at that time.
+    Refused(usize, Millis, Shortfall),
 }
 
 enum Job {
@@ -214,7 +214,7 @@ impl Client {
                 self.write(task, world)
             }
             (_, Next::Done(Verdict::Refused { cause, .. })) => {
-                self.reports.push(Report::Refused(of, cause));
+                self.reports.push(Report::Refused(of, task.written_at, cause));
                 self.end_attempt(task, false, now);
                 if self.program.is_patient && self.deadline.is_some() {
                     task.job = Some(Job::Wait(self.wait(self.program.confirm, None, now)));
@@ -254,7 +254,7 @@ impl Client {
         match request {
             Request::Wait(WaitRequest { lists, order, .. }) => {
                 let mut acks = Acks { acked: world.acks(of, task.written_at), ..Acks::default() };
-                task.acked = world.having(of, task.written_at);
+                task.acked = world.holding(of, task.written_at);
                 if world.now <= task.written_at + 1_100 {
                     task.timely = task.acked;
                 }

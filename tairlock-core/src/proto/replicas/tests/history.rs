@@ -2,7 +2,7 @@
 
 use super::{
     client::{Access, Client, Program, Report},
-    world::{Event, Millis, ORIGIN, REPLICAS, Set, World},
+    world::{Event, LAG, Millis, ORIGIN, REPLICAS, Set, World},
 };
 use crate::error::shortfall::Shortfall;
 
@@ -48,6 +48,8 @@ struct Cover {
 struct Judges {
     /// The covers of the stored record, and then those of each client's own.
     covers: Vec<[Option<Cover>; REPLICAS]>,
+    /// The time of the last departure. Only a later write can miss that replica.
+    departed_at: Millis,
     /// The primary and the time of each client's first refusal since the last departure.
     first_refusals: Vec<Option<(usize, Millis)>>,
     /// The times of the refusals of clients that store, since then.
@@ -64,6 +66,7 @@ impl History {
         let mut clients: Vec<_> = self.programs.iter().map(new).collect();
         let mut judges = Judges {
             covers: vec![[None; REPLICAS]; clients.len() + 1],
+            departed_at: 0,
             first_refusals: vec![None; clients.len()],
             refusals: Vec::new(),
             missed_at: 0,
@@ -80,7 +83,7 @@ impl History {
                 world.pass_to(time);
                 let text = world.primaries[0].text.clone();
                 world.play(event);
-                judges.on_event(event, world.primaries[0].text != text);
+                judges.on_event(event, time, world.primaries[0].text != text);
                 continue;
             }
             world.pass_to(client.due());
@@ -97,7 +100,7 @@ impl History {
 impl Judges {
     fn watch(&mut self, world: &World) {
         let in_time = world.in_time(0);
-        if world.in_time(world.endpoint()) != world.ever {
+        if world.in_time(world.endpoint()) != world.ever || world.has_orphan {
             self.missed_at = world.now;
         }
         for covers in &mut self.covers {
@@ -112,7 +115,7 @@ impl Judges {
         }
     }
 
-    fn on_event(&mut self, event: Event, has_lost_record: bool) {
+    fn on_event(&mut self, event: Event, time: Millis, has_lost_record: bool) {
         if has_lost_record {
             self.covers[0] = [None; REPLICAS];
         }
@@ -122,6 +125,9 @@ impl Judges {
             Event::Replace(_) => self.covers.fill([None; REPLICAS]),
             _ => {}
         }
+        // A late replica is missed once it has loaded its copy.
+        let loads = if matches!(event, Event::ConnectLate(_)) { LAG } else { 0 };
+        self.departed_at = self.departed_at.max(time + loads);
         self.first_refusals.fill(None);
         self.refusals.clear();
     }
@@ -144,12 +150,12 @@ impl Judges {
                     !history.has_sentinels && self.is_covered(program, client, acked, world);
                 is_unsafe.then_some("a write counts without a replica that may be promoted")
             }
-            Report::Refused(of, cause) => {
+            Report::Refused(of, written_at, cause) => {
                 let first = self.outcome.refusals.take().map_or(second, |it| it.0);
                 self.outcome.refusals = Some((first, second, cause));
                 self.outcome.protected +=
                     u32::from(self.is_covered(program, client, world.in_time(0), world));
-                if self.is_overdue(history, client, of, world) {
+                if written_at >= self.departed_at && self.is_overdue(history, client, of, world) {
                     Some("a pause outlasts its bound")
                 } else {
                     (now > self.missed_at + SLACK && program.confirm.is_automatic())

@@ -6,10 +6,16 @@ mod client;
 mod history;
 mod world;
 
+use std::time::Duration;
+
 use self::{
     client::{Access, Program},
     history::History,
     world::{Event, Event::*, REPLICAS},
+};
+use super::{
+    listing::{Counters, Listing},
+    record::Record,
 };
 use crate::{Confirm, token::random::SplitMix64};
 
@@ -253,6 +259,29 @@ fn restart_from_an_old_snapshot_shortens_no_period() {
 }
 
 #[test]
+fn clock_that_runs_stays_the_oldest_when_the_number_rises() {
+    let running = Some(Duration::from_secs(50));
+    let mut record = Record { clocks: vec![running], ..Record::default() };
+    record.rise_to(2);
+    assert_eq!(record.clocks, [None, running]);
+}
+
+/// A first replica changes the replication ID too, and must not prolong a pause.
+#[test]
+fn new_replication_id_resets_the_clocks_only_after_a_restart() {
+    let running = Some(Duration::from_secs(50));
+    for (uptime, expected) in [(5, None), (500, running)] {
+        let mut record =
+            Record { clocks: vec![running], term: Some("old".into()), ..Record::default() };
+        let counters = Counters { uptime: Duration::from_secs(uptime), ..Counters::default() };
+        let listing =
+            Listing { term: "new".into(), counters: Some(counters), ..Listing::default() };
+        record.enter_term(&listing, false, Duration::from_secs(100));
+        assert_eq!(record.clocks, [expected], "{uptime} s");
+    }
+}
+
+#[test]
 fn client_that_may_only_read_ends_its_pause() {
     let reader = Program { access: Access::Reads, ..BUSY };
     assert_resumes(&of(1, &[reader, service(9_999)], &[(10, Lag(0))], 300), 68..=73);
@@ -273,7 +302,7 @@ fn stated_number_is_a_floor_under_the_remembered_one() {
 
 #[test]
 fn stated_period_lowers_the_stated_number_until_a_replica_comes_and_goes_unseen() {
-    let confirm = Confirm::degrading_after(2, std::time::Duration::from_secs(8));
+    let confirm = Confirm::degrading_after(2, Duration::from_secs(8));
     assert_resumes(&of(1, &[Program { confirm, ..BUSY }], &[], 50), 8..=11);
     let events = [(20, Connect(1, 1)), (30, Promote(1, 500))];
     assert_safe(&of(1, &[Program { confirm, ..service(40) }], &events, 45));

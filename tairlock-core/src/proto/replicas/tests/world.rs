@@ -13,7 +13,7 @@ pub(super) type Millis = u64;
 pub(super) type Set = u8;
 
 pub(super) const REPLICAS: usize = 4;
-const LAG: Millis = 5_000;
+pub(super) const LAG: Millis = 5_000;
 const LINK_TIMEOUT: Millis = 60_000;
 const BACKLOG_TTL: Millis = 3_600_000;
 const DOWN_AFTER: Millis = 5_000;
@@ -86,6 +86,9 @@ pub(super) struct World {
     pub(super) promotion: Option<(usize, Millis)>,
     /// The replicas that have ever had a link.
     pub(super) ever: Set,
+    /// Whether a replica was replaced while its silent link was listed. Nothing tells that the
+    /// newcomer is its successor, so it stays missing.
+    pub(super) has_orphan: bool,
     terms: u32,
     ports: u16,
 }
@@ -192,6 +195,8 @@ impl World {
             (Event::Connect(_, seconds), _) => self.connect(at, seconds * 1_000, 0),
             (Event::ConnectLate(_), _) => self.connect(at, LAG, LAG),
             (Event::Replace(_), _) => {
+                let mut silent = self.primaries.iter().flat_map(|it| &it.silent);
+                self.has_orphan |= silent.any(|it| it.0 == port);
                 self.rename(at);
                 self.connect(at, 4_000, 0);
             }
@@ -212,6 +217,15 @@ impl World {
             })
         };
         (0..REPLICAS).filter(has).fold(0, |set, at| set | 1 << at)
+    }
+
+    /// Returns the replicas that have a write of that time, even if their links have gone silent since.
+    pub(super) fn holding(&self, of: usize, written_at: Millis) -> Set {
+        let silent = &self.primaries[of].silent;
+        let has = |at: &usize| {
+            silent.iter().any(|it| it.0 == self.replicas[*at].port && it.1 >= written_at)
+        };
+        (0..REPLICAS).filter(has).fold(self.having(of, written_at), |set, at| set | 1 << at)
     }
 
     /// Returns the reply to a `WAIT` on a connection whose last write was at that time.
