@@ -208,7 +208,8 @@ impl Eviction {
                 }
                 // Between two servers that refuse writes when full, only a failover changes the count.
                 let is_safe = |it: &EvictionReport| Victims::of_policy(&it.policy) == Victims::None;
-                if ![0, last.evicted].contains(&next.evicted) && !(is_safe(last) && is_safe(next)) {
+                let has_changed = next.evicted > 0 && next.evicted != last.evicted;
+                if has_changed && !(is_safe(last) && is_safe(next)) {
                     self.evicted_at = Some(now);
                 }
             }

@@ -1,3 +1,5 @@
+//! Each sentence of the rule for eviction, and generated histories of a cache that fills the server.
+
 use super::*;
 use crate::token::random::SplitMix64;
 

@@ -117,7 +117,6 @@ impl ReplicaWait {
     ///
     /// Only a stated grace period that applies has a record of its own. And the short timeout of
     /// one lock must not let a distant replica look dead to all.
-    #[must_use]
     pub fn record(&self) -> Confirm {
         if self.confirm.is_automatic() || self.witness != Witness::Period {
             return Confirm::AUTOMATIC;

@@ -187,7 +187,8 @@ impl World {
                 self.replicas[at].link = Some((of, loaded_at, 0))
             }
             (Event::Thaw(_), None) => {
-                if self.primaries[0].silent.extract_if(.., |it| it.0 == port).next().is_some() {
+                let thawed = self.primaries[0].silent.extract_if(.., |it| it.0 == port).next();
+                if thawed.is_some() {
                     self.replicas[at] =
                         Replica { port, link: Some((0, now, 0)), ..Replica::default() };
                 }
