@@ -135,3 +135,37 @@ fn clock_drives_clients_on_smol() {
         assert_eq!(store.history()[0].outcome, Outcome::Granted);
     });
 }
+
+/// smol's tasks have no id, and share their thread.
+#[test]
+fn orphan_keeps_only_the_guard_of_its_own_task() {
+    #[tairlock::run_once(key = "run", keep = "1h", on_error = retry, using = client)]
+    async fn run(
+        client: Client,
+        begun: Sender<()>,
+        end: Receiver<()>,
+    ) -> Result<(), tairlock::Error> {
+        begun.send(()).await.expect("a caller");
+        _ = end.recv().await;
+        Ok(())
+    }
+    use smol::channel::{Receiver, Sender, bounded};
+    let _alone = alone();
+    let ((_server, client), executor) = (connected(), smol::LocalExecutor::new());
+    let ((begun, has_begun), (end, ends)) = (bounded(1), bounded(1));
+    smol::block_on(executor.run(async {
+        let unrelated = take(&client, "unrelated").await;
+        let own = client.clone();
+        let caller = executor.spawn(async move {
+            let guard = take(&own, "account").await;
+            let hang_up = async { has_begun.recv().await.map_err(|_| tairlock::Error::Closed) };
+            smol::future::or(run(own, begun, ends), hang_up).await.expect("the run has begun");
+            guard.release().await
+        });
+        assert_eq!(caller.await.expect("an outcome"), ReleaseOutcome::StillHeld);
+        assert_eq!(unrelated.release().await.expect("an outcome"), ReleaseOutcome::Released);
+        drop(end);
+        let next = client.lock("account").wait(tairlock_tests::HANG_TIMEOUT);
+        drop(next.acquire().await.expect("the run has ended"));
+    }));
+}

@@ -51,13 +51,15 @@ struct Finishing<T: 'static> {
 
 impl<T> Drop for Finishing<T> {
     fn drop(&mut self) {
-        if let Some(call) = self.call.take()
-            && let Some(standby) = self.standby.0.borrow_mut().take()
+        let Some(call) = self.call.take() else { return };
+        if let Some(standby) = self.standby.0.borrow_mut().take()
             && DropCause::current() != DropCause::LostLease
         {
             // Outside of the block, because a worker that has ended never polls it.
             let call = finishing_task(call);
             _ = standby.send(Box::pin(async { drop(call.await) }));
+        } else {
+            DropCause::hang_up(|| drop(call));
         }
     }
 }

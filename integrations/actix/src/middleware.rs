@@ -86,6 +86,7 @@ where
             };
             // After a loss, the request is gone with its work, so there is only an error to return.
             let (response, locks) = owner.run(|| standby.start(), work).await.map_err(reject)?;
+            locks.on_answer(response.as_ref().ok().map(|it| it.status().as_u16()));
             let response = response?;
             if locks.is_empty() {
                 return Ok(response.map_into_left_body());

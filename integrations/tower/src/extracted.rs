@@ -29,6 +29,12 @@ impl Extractors {
         Self { client, owner, turn: Arc::default() }
     }
 
+    /// Returns the owner of the request's locks.
+    #[must_use]
+    pub fn owner(&self) -> LockOwner {
+        self.owner.clone()
+    }
+
     /// Acquires the lock of `key`, and passes it to the request.
     ///
     /// # Errors

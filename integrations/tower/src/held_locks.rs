@@ -6,16 +6,13 @@ use std::{
     time::Duration,
 };
 
+use http::Response;
 use tairlock::{
-    __private::{WatchedGuard, release_checked, stall_limit},
+    __private::{HeldScope, WatchedGuard, release_checked, stall_limit, with_usual_wait},
     Error, Lock, LockGuard,
 };
 
-/// The time after which a handler without a response, or a stream without a chunk, has stalled.
-///
-/// A client that stops sending or reading would otherwise hold the lock for as long as its
-/// connection lives.
-const STALLED_AFTER: Duration = Duration::from_secs(5 * 60);
+use crate::Rejection;
 
 /// A lock of a request. It is released when the last of its clones ends.
 #[derive(Clone, Debug)]
@@ -26,8 +23,8 @@ pub(crate) struct SharedGuard {
 
 impl SharedGuard {
     pub(crate) async fn acquire(lock: &Lock) -> Result<Self, Error> {
-        let guard = Arc::new(Box::pin(lock.acquire()).await?);
-        Ok(Self { guard, stall_limit: stall_limit(lock, STALLED_AFTER) })
+        let guard = Box::pin(async { with_usual_wait(lock.clone()).acquire().await }).await?;
+        Ok(Self { guard: Arc::new(guard), stall_limit: stall_limit(lock) })
     }
 }
 
@@ -57,7 +54,7 @@ impl HeldLocks {
     }
 
     /// Returns the scope in which a nested acquire of these locks does not wait for itself.
-    pub(crate) fn enter(&self) -> impl Drop + use<> {
+    pub(crate) fn enter(&self) -> HeldScope {
         WatchedGuard::enter(&self.0)
     }
 
@@ -86,6 +83,22 @@ impl HeldLocks {
     /// Lets a drop leave the exclusive locks busy for a moment, so that a last write can land.
     pub(crate) fn linger(&self) {
         self.0.iter().for_each(WatchedGuard::linger);
+    }
+
+    /// Takes the `status` of the response; `None` after an error. A time limit inside the layer
+    /// answers like this after it has dropped the handler, whose last write may be under way.
+    pub fn on_answer(&self, status: Option<u16>) {
+        if matches!(status, None | Some(408 | 503 | 504)) {
+            self.linger();
+        }
+    }
+
+    /// As [`on_answer`](Self::on_answer). A rejection of the library has dropped nothing.
+    pub(crate) fn on_response<B, E>(&self, response: &Result<Response<B>, E>) {
+        match response {
+            Ok(response) if response.extensions().get::<Rejection>().is_some() => {}
+            response => self.on_answer(response.as_ref().ok().map(|it| it.status().as_u16())),
+        }
     }
 
     pub(crate) fn on_progress(&mut self) {

@@ -295,6 +295,7 @@ impl LockConfig {
         // The call itself is in the lock's scope too.
         let work = async move { ready.call(request).await };
         let (response, locks) = owner.run(|| (), work).await?;
+        locks.on_response(&response);
         let response = response.map_err(LayerError::Inner)?;
         match self.release_on {
             ReleaseOn::ResponseBody => Ok(HeldBody::hold(response, locks, ends_on_loss).await?),

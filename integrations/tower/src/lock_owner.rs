@@ -5,11 +5,10 @@ use std::{
     mem,
     pin::pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    task::{Poll, Waker},
-    thread::{self, ThreadId},
+    task::{Context, Poll, Waker},
 };
 
-use tairlock::{__private::DropCause, Error};
+use tairlock::{__private::poll_or_drop, Error};
 use tokio::sync::oneshot;
 
 use crate::{
@@ -27,8 +26,8 @@ struct State {
     /// The extractors that wait until the handler is sure to finish under their locks.
     waiting: Vec<oneshot::Sender<()>>,
     waker: Option<Waker>,
-    /// The thread that is polling the handler.
-    thread: Option<ThreadId>,
+    /// Whether the handler runs in a task of its own, which a drop of the work does not reach.
+    is_spawned: bool,
     /// Whether the handler must not be dropped, or cannot be.
     is_uncancellable: bool,
     is_over: bool,
@@ -63,9 +62,8 @@ impl LockOwner {
             if state.is_over {
                 return Err(Error::Closed);
             }
-            // The idempotency layer runs its handler in a task of its own. If the owner gave that
-            // work up, it would go on without the lock.
-            let may_cancel = state.thread == Some(thread::current().id());
+            // If the owner gave up work that another task polls, it would go on without the lock.
+            let may_cancel = !state.is_spawned;
             state.push(lock, may_cancel)?;
             state.waiting.push(adopt);
             state.rejection_handler = handler;
@@ -73,6 +71,17 @@ impl LockOwner {
         };
         waker.into_iter().for_each(Waker::wake);
         adopted.await.map_err(|_| Error::Closed)
+    }
+
+    /// Declares that another task runs the handler as `work`, which therefore cannot be cancelled.
+    /// Returns `work` in the scope of the locks that its extractors get.
+    pub fn spawned<F: Future>(owner: Option<Self>, work: F) -> impl Future<Output = F::Output> {
+        owner.iter().for_each(|owner| owner.state().is_spawned = true);
+        let mut work = Box::pin(work);
+        poll_fn(move |cx| {
+            let _scope = owner.as_ref().map(|owner| owner.state().locks.enter());
+            work.as_mut().poll(cx)
+        })
     }
 
     pub(crate) fn give_up(&self, lock: &SharedGuard) {
@@ -101,24 +110,18 @@ impl LockOwner {
         let output = poll_fn(move |cx| {
             let mut state = self.state();
             state.waker = Some(cx.waker().clone());
-            state.thread = Some(thread::current().id());
             for extractor in mem::take(&mut state.waiting) {
                 on_lock();
                 _ = extractor.send(());
             }
-            // The scope comes before the check, or `close` could release a key between the check
-            // and the poll.
-            let _scope = state.locks.enter();
-            let end =
-                if state.is_uncancellable { None } else { state.locks.reason_to_end(true, cx) };
-            drop(state);
-            if let Some(error) = end {
-                DropCause::LostLease.during(|| work.set(None));
-                return Poll::Ready(Err(error));
-            }
-            let polled = work.as_mut().as_pin_mut().map_or(Poll::Pending, |work| work.poll(cx));
-            self.state().thread = None;
-            polled.map(Ok)
+            let scope = state.locks.enter();
+            let end = move |cx: &mut Context<'_>| {
+                if state.is_uncancellable {
+                    return Poll::Pending;
+                }
+                state.locks.reason_to_end(true, cx).map_or(Poll::Pending, Poll::Ready)
+            };
+            poll_or_drop(scope, end, work.as_mut(), cx)
         })
         .await?;
         Ok((output, mem::take(&mut self.state().locks)))

@@ -55,7 +55,10 @@ where
         Box::pin(async move {
             let serve = finish_on_cancel(|begun| async move {
                 let response = match owner.run(move || begun.mark(), work).await {
-                    Ok((response, locks)) => HeldBody::hold(response?, locks, true).await,
+                    Ok((response, locks)) => {
+                        locks.on_response(&response);
+                        HeldBody::hold(response?, locks, true).await
+                    }
                     Err(error) => Err(error),
                 };
                 Ok(response.unwrap_or_else(|error| {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{client::ClientCore, guard::Guard};
+use super::{client::ClientCore, guard::Guard, orphan::Origin};
 use crate::{
     Error, Operation, lease::detached::DetachedLease, options::LockOptions, proto::Resumption,
 };
@@ -60,11 +60,14 @@ async fn take_over(
     let reply = client.request(op, true).await?;
     let mut grant = call.resumption.grant(reply, client.state.clock.now())?;
     call.is_granted = true;
+    let origin = Origin::current().await;
     let Some(lock) = lock else {
-        return Guard::register(client, &call.resumption.options(), grant, None);
+        return Ok(
+            Guard::register(client, &call.resumption.options(), grant, None)?.delivered(origin)
+        );
     };
     grant.has_default_ttl = lock.has_default_ttl;
-    Guard::register(client, lock, grant, None)
+    Ok(Guard::register(client, lock, grant, None)?.delivered(origin))
 }
 
 /// A resumption under way. Dropped before the grant, it has the token released that it may have left on the server.

@@ -31,6 +31,7 @@ pub fn campaign(key: Key) -> LockOptions {
     // The TTL does not grow, so that a leader that crashes is replaced soon.
     LockOptions {
         wait: Duration::MAX,
+        has_default_wait: false,
         fence: true,
         has_default_ttl: false,
         ..LockOptions::new(key)

@@ -21,7 +21,8 @@ pub enum ReleaseOutcome {
     /// The lease was lost before the release. Another client holds the lock, and the release does not affect that
     /// client.
     HeldByOther,
-    /// The lock is still held: by an enclosing call that shared its lease (`reentrant`), or as a detached lease.
+    /// The lock is still held: by an enclosing call that shared its lease (`reentrant`), by a call
+    /// that began under it and goes on without its caller, or as a detached lease.
     StillHeld,
     /// The reply was lost. The release is sent again in the background until the TTL has passed.
     Unknown,

@@ -97,9 +97,15 @@ impl LockSet {
     ) -> impl Iterator<Item = LockOptions> {
         self.0.iter().skip(held).map(move |lock| LockOptions {
             wait: lock.wait.saturating_sub(now.since(began)),
+            has_default_wait: false,
             hold: HoldLimits { min: None, ..lock.hold },
             ..lock.clone()
         })
+    }
+
+    /// Returns the set with [`LockOptions::with_long_wait`] for each lock.
+    pub(crate) fn with_long_wait(&self) -> Self {
+        Self(self.0.iter().cloned().map(LockOptions::with_long_wait).collect())
     }
 
     /// Returns how long a blocking call that has failed waits for the release of its locks: for the rest of the `response` timeout

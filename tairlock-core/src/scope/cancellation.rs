@@ -1,6 +1,12 @@
 //! The drop of a body that has not ended, and who has caused it.
 
-use std::cell::Cell;
+use std::{
+    cell::Cell,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use super::reentrancy::HeldScope;
 
 thread_local! {
     static CAUSE: Cell<DropCause> = const { Cell::new(DropCause::Caller) };
@@ -11,7 +17,10 @@ thread_local! {
 pub enum DropCause {
     /// The program drops it, as after a timeout or a disconnect.
     Caller,
-    /// Its lease is lost.
+    /// The same, where the library sees it: in a web layer, or in a call that could have finished.
+    /// Its plain guards linger.
+    HangUp,
+    /// Its lease is lost, or its time is up. Its guards linger.
     LostLease,
     /// It was to run to its end, but its runtime ends first. Its guards leave their keys to expire.
     RuntimeEnd,
@@ -22,6 +31,14 @@ impl DropCause {
     #[must_use]
     pub fn current() -> Self {
         CAUSE.get()
+    }
+
+    /// Calls `drop_body` with the cause [`HangUp`](Self::HangUp), unless the library has one of its own.
+    pub fn hang_up(drop_body: impl FnOnce()) {
+        match Self::current() {
+            Self::Caller => Self::HangUp.during(drop_body),
+            _ => drop_body(),
+        }
     }
 
     /// Calls `drop_body` with this cause.
@@ -35,4 +52,38 @@ impl DropCause {
         let _restore = Restore(CAUSE.replace(self));
         drop_body()
     }
+}
+
+/// Polls `work` under the locks of `scope`, unless `end` has a reason to drop it, as after a loss.
+///
+/// The scope comes before the check, or `close` could release a key between the check and the poll.
+/// The check comes before the poll, so no work goes on under a lock that another client may hold.
+///
+/// # Errors
+/// The reason of `end`. The caller drops the work, with the cause [`DropCause::LostLease`].
+pub fn poll_held<F: Future, E>(
+    _scope: HeldScope,
+    end: impl FnOnce(&mut Context<'_>) -> Poll<E>,
+    work: Pin<&mut F>,
+    cx: &mut Context<'_>,
+) -> Poll<Result<F::Output, E>> {
+    if let Poll::Ready(reason) = end(cx) {
+        return Poll::Ready(Err(reason));
+    }
+    work.poll(cx).map(Ok)
+}
+
+/// As [`poll_held`], and drops the work if it must end.
+///
+/// # Errors
+/// The reason of `end`.
+pub fn poll_or_drop<F: Future, E>(
+    scope: HeldScope,
+    end: impl FnOnce(&mut Context<'_>) -> Poll<E>,
+    mut slot: Pin<&mut Option<F>>,
+    cx: &mut Context<'_>,
+) -> Poll<Result<F::Output, E>> {
+    let Some(work) = slot.as_mut().as_pin_mut() else { return Poll::Pending };
+    let ended = ready!(poll_held(scope, end, work, cx));
+    Poll::Ready(ended.inspect_err(|_| DropCause::LostLease.during(|| slot.set(None))))
 }

@@ -8,9 +8,8 @@
 
 use super::{reentrancy::for_each_held, retried};
 use crate::{
-    Error, Key, Lease,
+    Error, Lease,
     lease::effects::{Effects, Phase},
-    telemetry::misuse::log_finishing_without_lock,
 };
 
 /// Returns the `result` of a public call, and reports it if it is an error.
@@ -159,29 +158,16 @@ impl FinishingCall {
         Self { run: runs().into_iter().next() }
     }
 
-    /// Returns the key of a lock that an enclosing call holds for its body.
-    #[must_use]
-    pub fn enclosing_lock() -> Option<Key> {
-        let mut found = None;
-        for_each_held(|lease| {
-            if found.is_none() && !lease.with_effects(|effects| effects.is_run) {
-                found = Some(lease.key().clone());
-            }
-        });
-        found
-    }
-
     /// Takes the drop of the call, and returns whether it must go on in a task, because its body has begun.
     ///
     /// A body under `once` times the call out and returns an error, while the call goes on and charges a card. If that error meant
     /// "nothing was done", the next caller would charge again.
     #[must_use]
-    pub fn on_cancel(&self, enclosing_lock: Option<&Key>) -> bool {
+    pub fn on_cancel(&self) -> bool {
         if self.run.as_ref().is_some_and(|run| run.with_effects(|it| it.phase == Phase::Waiting)) {
             return false;
         }
         report_unknown();
-        enclosing_lock.into_iter().for_each(log_finishing_without_lock);
         true
     }
 }

@@ -25,6 +25,8 @@ pub struct ValueRequest {
     pub attempts: u32,
     /// The time that an update may take.
     pub timeout: Duration,
+    /// Whether the program has stated that time.
+    pub has_timeout: bool,
     /// The replicas that must acknowledge a write; `None` if the value does not say.
     pub confirm: Option<Confirm>,
     /// The value's name in metrics.
@@ -57,6 +59,7 @@ impl ValueRequest {
             default: None,
             attempts: DEFAULT_ATTEMPTS,
             timeout: DEFAULT_TIMEOUT,
+            has_timeout: false,
             confirm: None,
             name: None,
         }
@@ -98,7 +101,7 @@ impl ValueRequest {
         if timeout.is_zero() {
             return Err(ConfigError::ZeroTimeout { what: "update" });
         }
-        Ok(Self { timeout, ..self })
+        Ok(Self { timeout, has_timeout: true, ..self })
     }
 
     /// Sets the replicas that must acknowledge a write.
@@ -192,6 +195,9 @@ macro_rules! __versioned_options {
         ///
         /// Defaults to 5 s. Zero is rejected before a command is sent. A server that does not reply can extend an
         /// update by one response timeout. A slow server can extend it by the replies to a read and a write.
+        ///
+        /// Unless you set this, a write that the primary has executed also waits for the end of a pause
+        /// for a missing replica, for up to 130 s.
         pub fn timeout(self, timeout: ::core::time::Duration) -> Self {
             self.set(|request| request.timeout(timeout))
         }

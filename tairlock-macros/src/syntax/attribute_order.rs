@@ -68,6 +68,8 @@ pub(crate) struct AttributeGroup {
     pub(crate) is_outermost: bool,
     /// Whether the group is the outermost of a function with `#[run_once]` and no `on_cancel`.
     pub(crate) finishes_by_default: bool,
+    /// Whether the group is the outermost of a function with `#[run_once]`.
+    pub(crate) is_of_run: bool,
     /// Whether `#[run_once]` is around the group, and stores its result.
     pub(crate) is_under_once: bool,
     /// Whether an attribute around the group has `on_cancel`.
@@ -93,6 +95,7 @@ impl AttributeGroup {
             is_outermost: outer.is_empty(),
             is_under_once: is_under(RUN_ONCE),
             finishes_by_default: false,
+            is_of_run: false,
             is_under_on_cancel: attributes.clone().any(|it| it.has_option("on_cancel")),
             begins_work: false,
             accepts_any_result: false,
@@ -132,6 +135,7 @@ pub(crate) fn take(
     let is_run = groups.iter().any(|group| group.name == RUN_ONCE);
     let is_stated =
         groups.iter().flat_map(|it| &it.attributes).any(|it| it.has_option("on_cancel"));
+    groups[0].is_of_run = is_run;
     groups[0].finishes_by_default = is_run && !is_stated;
     if let [only] = &mut groups[..] {
         let accepts = |it: &OwnAttribute| it.has_option("or_else") && !it.has_option("on_cancel");

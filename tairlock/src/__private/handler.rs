@@ -6,36 +6,26 @@
 //! - The function has the signature of a handler. The attribute then wraps its lock in [`handler_lock`].
 //! - It is the first such function, and is reached in the first poll of the request: nothing was awaited before it.
 //! - The request ends in the poll in which the acquire failed: nothing was awaited after it.
+//!
+//! Any other lock that stays busy blocks its request until a person acts, so it waits longer.
 
 use std::{
-    cell::Cell,
     future::{Future, poll_fn},
     pin::pin,
 };
 
+use tairlock_core::scope::request::Stage;
+
 use super::held::Acquirable;
 use crate::Error;
-
-thread_local! {
-    /// The stage of the request that is being polled. [`watch_handler`] sets it before each poll.
-    static STAGE: Cell<Stage> = const { Cell::new(Stage::Begun) };
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    BeforeHandler,
-    Begun,
-    NotAcquired,
-}
 
 /// Runs the work of a request. Also returns whether it ended because its handler's attribute did not get the lock.
 pub async fn watch_handler<F: Future>(work: F) -> (F::Output, bool) {
     let (mut work, mut stage) = (pin!(work), Stage::BeforeHandler);
     poll_fn(|cx| {
-        let outer = STAGE.replace(std::mem::replace(&mut stage, Stage::Begun));
-        let output = work.as_mut().poll(cx);
-        let is_not_acquired = STAGE.replace(outer) == Stage::NotAcquired;
-        output.map(|output| (output, is_not_acquired))
+        let stage = std::mem::replace(&mut stage, Stage::Begun);
+        let (output, stage) = stage.during(|| work.as_mut().poll(cx));
+        output.map(|output| (output, stage == Stage::NotAcquired))
     })
     .await
 }
@@ -54,11 +44,10 @@ impl<L: Acquirable + Send> Acquirable for HandlerLock<L> {
     type View = L::View;
 
     async fn acquire_locks(self) -> Result<L::Held, Error> {
-        let is_first = STAGE.replace(Stage::Begun) == Stage::BeforeHandler;
+        let is_first = Stage::current() == Stage::BeforeHandler;
+        if is_first { Stage::OwnLock } else { Stage::Begun }.enter();
         let acquired = self.0.acquire_locks().await;
-        if is_first && acquired.is_err() {
-            STAGE.set(Stage::NotAcquired);
-        }
+        if is_first && acquired.is_err() { Stage::NotAcquired } else { Stage::Begun }.enter();
         acquired
     }
 }

@@ -10,7 +10,10 @@ use std::{
 use pin_project_lite::pin_project;
 use tairlock_core::{
     macro_support::failure::FailurePolicy,
-    scope::{cancellation::DropCause, effects::WithheldResult},
+    scope::{
+        cancellation::{DropCause, poll_held},
+        effects::WithheldResult,
+    },
 };
 
 use super::{
@@ -97,6 +100,18 @@ impl<T, O, F, Fut, V, S> HoldFuture<T, O, F, Fut, V, S> {
     fn put(mut self: Pin<&mut Self>, phase: impl FnOnce() -> Self) {
         self.set(phase());
     }
+
+    /// Drops the body after a loss, and returns the result of the call. Its other locks linger.
+    fn lose(self: Pin<&mut Self>, error: Error) -> T
+    where
+        O: FnOnce(Error) -> T,
+    {
+        let policy = DropCause::LostLease.during(|| match self.take() {
+            HoldTaken::Running { policy, .. } => policy,
+            _ => unreachable!("only a body can be dropped"),
+        });
+        policy.not_acquired(error)
+    }
 }
 
 impl<T, O, F, Fut, V, S> Future for HoldFuture<T, O, F, Fut, V, S>
@@ -141,29 +156,22 @@ where
                     }
                 }
                 HoldView::Running { body, locks, policy } => {
-                    // The scope comes before the check, or `close` could release the key between the check and the poll.
                     let scope = locks.enter();
                     policy.on_enter(&scope);
-                    // The loss is checked first: a body must not go on under a lock that another client may hold.
-                    if policy.cancels_body()
-                        && let Poll::Ready(error) = locks.as_mut().poll_lost(cx)
-                    {
-                        drop(scope);
-                        let HoldTaken::Running { locks, policy, .. } =
-                            DropCause::LostLease.during(|| self.as_mut().take())
-                        else {
-                            unreachable!("{UNCHANGED}")
-                        };
-                        drop(locks);
-                        return Poll::Ready(policy.not_acquired(error));
-                    }
                     // A body that ends or panics in this poll is not cancelled.
                     locks.linger_on_drop(false);
-                    let Poll::Ready(output) = body.poll(cx) else {
-                        locks.linger_on_drop(policy.lingers());
-                        return Poll::Pending;
+                    let end = |cx: &mut Context<'_>| match policy.cancels_body() {
+                        true => locks.as_mut().poll_lost(cx),
+                        false => Poll::Pending,
                     };
-                    drop(scope);
+                    let output = match poll_held(scope, end, body, cx) {
+                        Poll::Ready(Ok(output)) => output,
+                        Poll::Ready(Err(error)) => return Poll::Ready(self.lose(error)),
+                        Poll::Pending => {
+                            locks.linger_on_drop(policy.lingers());
+                            return Poll::Pending;
+                        }
+                    };
                     let is_final = policy.on_body_end(|| locks.as_mut().poll_lost(cx).is_pending());
                     let HoldTaken::Running { locks, policy, .. } = self.as_mut().take() else {
                         unreachable!("{UNCHANGED}")

@@ -3,11 +3,18 @@
 use std::{
     future::{Future, poll_fn},
     pin::pin,
-    task::Poll,
+    task::{Context, Poll},
     time::Duration,
 };
 
-pub use tairlock_core::{scope::cancellation::DropCause, telemetry::misuse::log_failed_request};
+use tairlock_core::options::UNATTENDED_LIMIT;
+pub use tairlock_core::{
+    scope::{
+        cancellation::{DropCause, poll_or_drop},
+        reentrancy::HeldScope,
+    },
+    telemetry::misuse::{log_blocked_request, log_failed_request},
+};
 
 use super::held::HeldLocks;
 use crate::{Error, Lock, LockGuard};
@@ -29,13 +36,11 @@ pub async fn run_held<F: Future>(
     let mut watch = None;
     let mut work = pin!(Some(work));
     poll_fn(|cx| {
-        let _scope = HeldLocks::enter(guard);
-        // The loss is polled first: no work goes on under a lock that another client may hold.
-        if cancels_work && let Poll::Ready(error) = guard.poll_lost(&mut watch, cx) {
-            DropCause::LostLease.during(|| work.set(None));
-            return Poll::Ready(Err(error));
-        }
-        work.as_mut().as_pin_mut().map_or(Poll::Pending, |work| work.poll(cx).map(Ok))
+        let end = |cx: &mut Context<'_>| match cancels_work {
+            true => guard.poll_lost(&mut watch, cx),
+            false => Poll::Pending,
+        };
+        poll_or_drop(HeldLocks::enter(guard), end, work.as_mut(), cx)
     })
     .await
 }
@@ -49,9 +54,20 @@ pub async fn release_checked(guard: LockGuard) -> Result<(), Error> {
 }
 
 /// Returns how long work under `lock` may stall; `None` if its `max_hold` limits it instead.
+///
+/// A client that stops sending or reading would otherwise hold the lock for as long as its
+/// connection lives.
 #[must_use]
-pub fn stall_limit(lock: &Lock, default: Duration) -> Option<Duration> {
-    lock.request.as_ref().ok()?.stall_limit(default)
+pub fn stall_limit(lock: &Lock) -> Option<Duration> {
+    lock.request.as_ref().ok()?.stall_limit(UNATTENDED_LIMIT)
+}
+
+/// Keeps the usual wait of `lock` inside an idempotent request, because its failure counts as not executed.
+pub fn with_usual_wait(lock: Lock) -> Lock {
+    lock.map_options(|options| tairlock_core::options::LockOptions {
+        has_default_wait: false,
+        ..options
+    })
 }
 
 /// Lets renewals raise the TTL of `lock` as they raise the default, although it has been set.

@@ -71,9 +71,9 @@ impl WatchedGuard {
         self.stall.iter_mut().for_each(Alarm::restart);
     }
 
-    /// Leaves an exclusive lock busy for a moment, because its work is about to be dropped.
+    /// Leaves an exclusive lock busy for a moment, because its work is cut off.
     pub fn linger(&self) {
-        self.guard.linger_on_drop(true);
+        self.guard.0.linger_at_end();
     }
 }
 

@@ -31,11 +31,6 @@ async fn attempt(#[value] count: &mut u32) -> Result<(), Error> {
     Ok(())
 }
 
-#[distributed_lock(key = "a", on_cancel = finish, reentrant = true)]
-async fn shares() -> Result<(), Error> {
-    Ok(())
-}
-
 #[distributed_lock(key = "a", on_cancel = finish_on_clone)]
 async fn no_method() -> Result<(), Error> {
     Ok(())

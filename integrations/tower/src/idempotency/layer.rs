@@ -33,7 +33,8 @@ use super::{
     scope::{HasScope, Scoped, Unscoped},
 };
 use crate::{
-    body::LockBody, layer_error::LayerError, outer_locks::OuterLocks, rejection::Rejection,
+    body::LockBody, extracted::Extractors, layer_error::LayerError, lock_owner::LockOwner,
+    outer_locks::OuterLocks, rejection::Rejection,
 };
 
 /// Executes a request with an `Idempotency-Key` once, and sends the same response to its repetitions.
@@ -270,8 +271,9 @@ impl IdempotencyLayer {
         // The task outlives a disconnect, and so must the locks of the layers around it. It runs in their scope, so
         // that a `reentrant` handler finds them.
         let OuterLocks(outer) = request.extensions().get().cloned().unwrap_or_default();
+        let owner = request.extensions().get().map(Extractors::owner);
         let mut task: Pin<Box<dyn Future<Output = ServeResult<B, S::Error>> + Send>> =
-            Box::pin(execute(idempotency, execution, ready, request));
+            Box::pin(LockOwner::spawned(owner, execute(idempotency, execution, ready, request)));
         for guard in outer.iter().rev().filter_map(Weak::upgrade) {
             task = Box::pin(async move { run_held(&guard, false, task).await? });
         }

@@ -6,7 +6,7 @@ use crate::{
     driver::io::BoxFuture,
     lease::effects::Phase,
     once::{OnError, OnceAttempt, OnceOptions, OnceRecord},
-    scope::effects::with_unknown_outcome,
+    scope::{begun_run::RunLimit, effects::with_unknown_outcome},
 };
 
 /// The encoding of a body's result; `None` if the body has failed.
@@ -31,6 +31,7 @@ impl<G: DriverGuard> BegunRun<G> {
         locked.guard().core().lease().with_effects(|effects| {
             effects.is_marked_by_option = options.on_error == Some(OnError::Unknown);
         });
+        RunLimit::report(locked.guard().core().lease(), options.rerun());
         Self { locked, expiry: options.done_expiry(begun.run()), begun: Box::new(begun) }
     }
 

@@ -25,7 +25,17 @@ pub(crate) enum Feature {
     MultiKeyUpdate,
     GuardedUpdate,
     Once,
+    /// A run with the default `on_cancel`, which a locked function calls.
+    RunUnderLock,
+    RunUnderGuard,
     Request,
+}
+
+impl Feature {
+    /// Returns whether it is about futures, and has no blocking form.
+    pub(crate) const fn is_async_only(self) -> bool {
+        matches!(self, Self::RunUnderLock | Self::RunUnderGuard | Self::Request)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +60,7 @@ macro_rules! calls {
                     Feature::MultiKeyUpdate => transfer(client, body, nth)$($await)*,
                     Feature::GuardedUpdate => guarded(client, body, nth)$($await)*,
                     Feature::Once => once(client, body)$($await)*.map(|receipt| assert_eq!(receipt, 7)),
-                    Feature::Request => unreachable!("a request goes through its layer"),
+                    _ => unreachable!("it has no blocking form, and so no place here"),
                 }
             }
 
@@ -101,6 +111,22 @@ macro_rules! calls {
 
 calls!(asynchronous, tairlock, [async], [.await], run, drop);
 calls!(blocking, tairlock_sync, [], [], run_blocking);
+
+#[tairlock::run_once(key = "job", keep = "24h", on_error = retry, wait = 20, using = client)]
+async fn finishing_run(client: tairlock::Client, body: Body) -> Result<(), tairlock::Error> {
+    body.run().await;
+    Ok(())
+}
+
+#[tairlock::distributed_lock(key = "account", wait = 20, using = client)]
+async fn run_under_lock(client: tairlock::Client, body: Body) -> Result<(), tairlock::Error> {
+    finishing_run(client, body).await
+}
+
+async fn run_under_guard(client: tairlock::Client, body: Body) -> Result<(), tairlock::Error> {
+    let _guard = client.lock("account").wait(Duration::from_secs(20)).acquire().await?;
+    finishing_run(client, body).await
+}
 
 pub(crate) async fn request(client: tairlock::Client, body: Body) -> Caller {
     let handler = service_fn(move |_: Request<Full<Bytes>>| {
@@ -167,6 +193,12 @@ impl Machine {
         let body = body.clone();
         match self.client.clone() {
             Client::Async(client) if feature == Feature::Request => request(client, body).boxed(),
+            Client::Async(client) if feature == Feature::RunUnderLock => {
+                run_under_lock(client, body).map(Caller::from).boxed()
+            }
+            Client::Async(client) if feature == Feature::RunUnderGuard => {
+                run_under_guard(client, body).map(Caller::from).boxed()
+            }
             Client::Async(client) => {
                 async move { asynchronous::call(feature, &client, &body, nth).await.into() }.boxed()
             }

@@ -25,9 +25,9 @@ fn check_row(feature: Feature) {
     let mut wrong = Vec::new();
     for (event, cell) in table::row(feature).cells() {
         for driver in [Driver::Async, Driver::Blocking] {
-            // A thread cannot be cancelled, and the idempotency layer is async only.
+            // A thread cannot be cancelled.
             if driver == Driver::Blocking
-                && (event == Event::Cancellation || feature == Feature::Request)
+                && (event == Event::Cancellation || feature.is_async_only())
             {
                 continue;
             }
@@ -62,5 +62,7 @@ rows! {
     multi_key_update_follows_the_table: MultiKeyUpdate,
     guarded_update_follows_the_table: GuardedUpdate,
     once_follows_the_table: Once,
+    run_under_lock_follows_the_table: RunUnderLock,
+    run_under_guard_follows_the_table: RunUnderGuard,
     idempotent_request_follows_the_table: Request,
 }

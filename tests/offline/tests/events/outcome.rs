@@ -17,6 +17,7 @@ pub(crate) enum Caller {
     LostByClose,
     Lost,
     Unreachable,
+    MaybeCommitted,
     OutcomeUnknown,
     Busy,
     /// No cell expects this.
@@ -69,6 +70,7 @@ impl From<Result<(), Error>> for Caller {
             Err(Error::Lost { reason: LossReason::Closed, .. }) => Self::LostByClose,
             Err(Error::Lost { .. }) => Self::Lost,
             Err(error @ Error::Backend { .. }) if error.is_transient() => Self::Unreachable,
+            Err(Error::MaybeCommitted { .. }) => Self::MaybeCommitted,
             Err(Error::OutcomeUnknown { .. }) => Self::OutcomeUnknown,
             Err(error) if error.is_busy() => Self::Busy,
             Err(error) => Self::Other(error.to_string()),

@@ -32,7 +32,8 @@ fn markdown() -> String {
             for (nth, outcome) in cell.iter().enumerate().filter(|it| !is_normal(it.1, feature)) {
                 let Outcome(caller, runs, next) = outcome;
                 let words = [of_caller(caller, feature), of_runs(*runs), of_next(next)].join(" | ");
-                let title = [of_event(event), of_moment(event, cell.len(), nth)].concat();
+                let (nth, moment) = of_moment(event, &cell, nth);
+                let title = [of_event(event), moment].concat();
                 let rows = events.entry((place, nth, title)).or_default();
                 match rows.iter_mut().find(|row| row.1 == words) {
                     Some((tools, _)) => tools.push(of_feature(feature)),
@@ -58,7 +59,9 @@ fn is_normal(Outcome(caller, runs, next): &Outcome, feature: Feature) -> bool {
         Feature::LockedBody | Feature::Election => {
             matches!((*runs, next), (ONCE | EACH, Next::RunsAlone))
         }
-        Feature::Once | Feature::Request => matches!((*runs, next), (ONCE, Next::Replays)),
+        Feature::Once | Feature::RunUnderLock | Feature::RunUnderGuard | Feature::Request => {
+            matches!((*runs, next), (ONCE, Next::Replays))
+        }
         Feature::Update | Feature::MultiKeyUpdate | Feature::GuardedUpdate => {
             matches!((*runs, next), (ONCE, Next::Reads(1)) | (EACH, Next::Reads(CROWD)))
         }
@@ -74,18 +77,25 @@ fn of_feature(feature: Feature) -> &'static str {
         Feature::MultiKeyUpdate => "multi-key update",
         Feature::GuardedUpdate => "guarded update",
         Feature::Once => "`once`",
+        Feature::RunUnderLock => "run in a locked function",
+        Feature::RunUnderGuard => "run under a guard",
         Feature::Request => "idempotent request",
     }
 }
 
-fn of_moment(event: Event, steps: usize, nth: usize) -> &'static str {
-    match (event, steps, nth) {
-        (_, 1, _) => "",
-        (Event::Cancellation, _, 0) => ", before the body",
-        (Event::Cancellation, 2, _) => ", once the request is admitted",
-        (Event::Cancellation, _, 1) | (Event::Failover { .. }, _, 0) => ", during the body",
-        (Event::Cancellation, _, 2) => ", after the body",
-        (Event::Failover { .. }, _, 1) => ", after the call",
+/// Returns the rank and the words of the moment at which `event` has the `nth` outcome of `cell`.
+fn of_moment(event: Event, cell: &[Outcome], nth: usize) -> (u8, &'static str) {
+    let can_be_interrupted = cell.iter().any(|it| it.1 == INTERRUPTED);
+    match (event, nth, cell[nth].1) {
+        _ if cell.len() == 1 => (0, ""),
+        (Event::Cancellation, 0, _) => (0, ", before the body"),
+        (Event::Cancellation, _, NEVER) => (1, ", under the lock but before the run"),
+        (Event::Cancellation, _, INTERRUPTED) | (Event::Failover { .. }, 0, _) => {
+            (2, ", during the body")
+        }
+        (Event::Cancellation, ..) if !can_be_interrupted => (3, ", once the work has begun"),
+        (Event::Cancellation, ..) => (4, ", after the body"),
+        (Event::Failover { .. }, 1, _) => (4, ", after the call"),
         _ => panic!("the page has no words for the steps of {event:?}"),
     }
 }
@@ -99,6 +109,7 @@ fn of_event(event: Event) -> &'static str {
         Event::LostReply => "Lost reply",
         Event::ShortOutage => "Short outage",
         Event::LongOutage => "Long outage",
+        Event::Pause => "The replica leaves",
         Event::Failover { confirms: false } => "Failover with `Confirm::none()`",
         Event::Failover { confirms: true } => "Failover",
         Event::ConfirmedFailoverThenPanic => "Failover, and then a panic",
@@ -115,6 +126,7 @@ fn of_caller(caller: &Caller, feature: Feature) -> &'static str {
         (Caller::LostByClose, _) => "`Error::Lost`, with the reason `Closed`",
         (Caller::Lost, Feature::Request) => "503 `overtaken`",
         (Caller::Lost, _) => "`Error::Lost`",
+        (Caller::MaybeCommitted, _) => "`Error::MaybeCommitted`, because it states a `timeout`",
         (Caller::Unreachable, _) => "`Error::Backend`",
         (Caller::OutcomeUnknown | Caller::Busy | Caller::Other(_), _) => {
             panic!("the page has no words for {caller:?}")

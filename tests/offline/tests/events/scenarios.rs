@@ -25,6 +25,8 @@ pub(crate) enum Event {
     LostReply,
     ShortOutage,
     LongOutage,
+    /// The replica leaves during the body, and writes pause for a minute.
+    Pause,
     Failover {
         confirms: bool,
     },
@@ -130,6 +132,14 @@ impl Scene {
                 sleep(5 * SECOND).await;
                 call
             }
+            (Event::Pause, 0) => {
+                let call = self.begin().await;
+                // After the first renewal, from which a lease outlasts a pause.
+                sleep(SECOND * 7 / 2).await;
+                store.set_replicas(0);
+                sleep(70 * SECOND).await;
+                call
+            }
             // During the body, and after the call.
             (Event::Failover { .. }, 0 | 1) | (Event::ConfirmedFailoverThenPanic, 0) => {
                 let call = self.begin().await;
@@ -159,9 +169,7 @@ impl Scene {
             Feature::Update | Feature::MultiKeyUpdate | Feature::GuardedUpdate => {
                 (first.await, self.read().await)
             }
-            Feature::LockedBody | Feature::Election | Feature::Once | Feature::Request => {
-                self.repeat(first).await
-            }
+            _ => self.repeat(first).await,
         };
         // Only a release that the failover has lost may take as long as a grown TTL.
         sleep(if self.has_lost_release.get() { GROWN_TTL } else { 15 * SECOND }).await;

@@ -3,7 +3,7 @@
 use crate::{
     features::Feature,
     outcome::{
-        Caller::{Closed, Lost, LostByClose, Nothing, Panic, Success, Unreachable},
+        Caller::{Closed, Lost, LostByClose, MaybeCommitted, Nothing, Panic, Success, Unreachable},
         Next::{
             FindsItBusy, Overlaps, Reads, Replays, RunsAfterPause, RunsAfterTtl, RunsAlone, Unknown,
         },
@@ -29,6 +29,7 @@ pub(crate) struct Row {
     lost_reply: Cell,
     short_outage: Cell,
     long_outage: Cell,
+    pause: Cell,
     failover: Cell,
     confirmed_failover: Cell,
     confirmed_failover_then_panic: Cell,
@@ -36,7 +37,7 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    pub(crate) fn cells(self) -> [(Event, Cell); 11] {
+    pub(crate) fn cells(self) -> [(Event, Cell); 12] {
         [
             (Event::Cancellation, self.cancellation),
             (Event::Panic, self.panic),
@@ -45,6 +46,7 @@ impl Row {
             (Event::LostReply, self.lost_reply),
             (Event::ShortOutage, self.short_outage),
             (Event::LongOutage, self.long_outage),
+            (Event::Pause, self.pause),
             (Event::Failover { confirms: false }, self.failover),
             (Event::Failover { confirms: true }, self.confirmed_failover),
             (Event::ConfirmedFailoverThenPanic, self.confirmed_failover_then_panic),
@@ -67,6 +69,7 @@ pub(crate) fn row(feature: Feature) -> Row {
             lost_reply: vec![Outcome(Success, ONCE, RunsAlone)],
             short_outage: vec![Outcome(Success, ONCE, RunsAlone)],
             long_outage: vec![Outcome(Lost, INTERRUPTED, RunsAlone)],
+            pause: vec![Outcome(Success, ONCE, RunsAlone)],
             failover: vec![Outcome(Lost, INTERRUPTED, Overlaps), Outcome(Success, ONCE, RunsAlone)],
             confirmed_failover: vec![
                 Outcome(Success, ONCE, RunsAlone),
@@ -87,6 +90,7 @@ pub(crate) fn row(feature: Feature) -> Row {
             lost_reply: vec![Outcome(Success, ONCE, RunsAlone)],
             short_outage: vec![Outcome(Success, ONCE, RunsAlone)],
             long_outage: vec![Outcome(Success, RESTARTED, RunsAlone)],
+            pause: vec![Outcome(Success, ONCE, RunsAlone)],
             failover: vec![
                 Outcome(Success, RESTARTED, Overlaps),
                 Outcome(Success, ONCE, RunsAlone),
@@ -110,6 +114,7 @@ pub(crate) fn row(feature: Feature) -> Row {
             lost_reply: vec![Outcome(Success, ONCE, Reads(1))],
             short_outage: vec![Outcome(Success, ONCE, Reads(1))],
             long_outage: vec![Outcome(Unreachable, ONCE, Reads(0))],
+            pause: vec![Outcome(MaybeCommitted, ONCE, Reads(1))],
             failover: vec![Outcome(Success, ONCE, Reads(1)), Outcome(Success, ONCE, Reads(0))],
             confirmed_failover: vec![Outcome(Success, ONCE, Reads(1))],
             confirmed_failover_then_panic: vec![Outcome(Panic, INTERRUPTED, Reads(0))],
@@ -127,6 +132,7 @@ pub(crate) fn row(feature: Feature) -> Row {
             lost_reply: vec![Outcome(Success, ONCE, Reads(1))],
             short_outage: vec![Outcome(Success, ONCE, Reads(1))],
             long_outage: vec![Outcome(Lost, INTERRUPTED, Reads(0))],
+            pause: vec![Outcome(MaybeCommitted, ONCE, Reads(1))],
             failover: vec![Outcome(Lost, INTERRUPTED, Reads(0)), Outcome(Success, ONCE, Reads(0))],
             confirmed_failover: vec![Outcome(Success, ONCE, Reads(1))],
             confirmed_failover_then_panic: vec![Outcome(Panic, INTERRUPTED, Reads(0))],
@@ -144,10 +150,30 @@ pub(crate) fn row(feature: Feature) -> Row {
             lost_reply: vec![Outcome(Success, ONCE, Replays)],
             short_outage: vec![Outcome(Success, ONCE, Replays)],
             long_outage: vec![Outcome(Success, ONCE, Replays)],
+            pause: vec![Outcome(Success, ONCE, Replays)],
             failover: vec![Outcome(Lost, ONCE, Overlaps), Outcome(Success, ONCE, RunsAlone)],
             confirmed_failover: vec![Outcome(Success, ONCE, Replays)],
             confirmed_failover_then_panic: vec![Outcome(Panic, INTERRUPTED, Unknown)],
             crowd: vec![Outcome(Success, ONCE, Replays)],
+        },
+        Feature::RunUnderLock => Row {
+            cancellation: vec![
+                Outcome(Nothing, NEVER, RunsAlone),
+                Outcome(Nothing, NEVER, RunsAfterPause),
+                Outcome(Nothing, ONCE, Replays),
+            ],
+            close: vec![Outcome(LostByClose, INTERRUPTED, Unknown)],
+            long_outage: vec![Outcome(Lost, INTERRUPTED, Unknown)],
+            failover: vec![Outcome(Lost, INTERRUPTED, Overlaps), Outcome(Success, ONCE, RunsAlone)],
+            ..row(Feature::RunUnderGuard)
+        },
+        Feature::RunUnderGuard => Row {
+            cancellation: vec![Outcome(Nothing, NEVER, RunsAlone), Outcome(Nothing, ONCE, Replays)],
+            confirmed_failover: vec![
+                Outcome(Success, ONCE, Replays),
+                Outcome(Success, ONCE, FindsItBusy),
+            ],
+            ..row(Feature::Once)
         },
         Feature::Request => Row {
             cancellation: vec![Outcome(Nothing, NEVER, RunsAlone), Outcome(Nothing, ONCE, Replays)],
@@ -157,6 +183,7 @@ pub(crate) fn row(feature: Feature) -> Row {
             lost_reply: vec![Outcome(Success, ONCE, Replays)],
             short_outage: vec![Outcome(Success, ONCE, Replays)],
             long_outage: vec![Outcome(Success, ONCE, Replays)],
+            pause: vec![Outcome(Success, ONCE, Replays)],
             failover: vec![Outcome(Lost, ONCE, Overlaps), Outcome(Success, ONCE, RunsAlone)],
             confirmed_failover: vec![Outcome(Success, ONCE, Replays)],
             confirmed_failover_then_panic: vec![Outcome(Panic, INTERRUPTED, Unknown)],

@@ -14,6 +14,7 @@ mod jobs;
 mod late_begun;
 mod lifetimes;
 mod listing;
+mod orphans;
 mod overtaken;
 mod preceded;
 mod reconcilers;

@@ -127,7 +127,7 @@ async fn slow_release_of_a_lost_lock_lets_the_clock_move() {
 }
 
 #[tokio::test]
-async fn call_that_leaves_the_lock_of_its_caller_is_logged() {
+async fn lock_with_drop_waits_for_its_run_without_a_warning() {
     #[run_once(key = "k", keep = "24h", on_error = retry, on_cancel = finish, using = client)]
     async fn pay(client: Client) -> Outcome {
         client.versioned::<u32>("slow").read().await.map(|_| 7)
@@ -139,7 +139,7 @@ async fn call_that_leaves_the_lock_of_its_caller_is_logged() {
     let (store, log) = (TestStore::new(), Log::start());
     store.inject(slow("slow", Operation::Read));
     cancel(&store, checkout(store.client())).await;
-    log.assert(&["goes on without the lock of its caller"]);
+    log.assert(&[]);
     assert_eq!(next_caller(&store).await.unwrap(), 7);
 }
 

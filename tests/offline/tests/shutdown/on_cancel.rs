@@ -278,23 +278,3 @@ async fn run_finishes_by_default_and_keeps_the_lock_above_it() {
     assert_eq!(mail(1, Arc::clone(&jobs)).await.unwrap(), 1);
     assert_eq!(label(jobs).await.unwrap(), 2);
 }
-
-#[tokio::test(start_paused = true)]
-async fn run_does_not_outlive_the_lock_of_its_caller() {
-    #[distributed_lock(key = "outbox")]
-    async fn dropping(jobs: Arc<Jobs>) -> Result<u32, Error> {
-        mail(1, jobs).await
-    }
-    #[distributed_lock(key = "other", on_cancel = finish)]
-    async fn finishing(jobs: Arc<Jobs>) -> Result<u32, Error> {
-        mail(2, jobs).await
-    }
-    let (store, jobs) = setup();
-    let _default = set_default(store.client());
-    assert!(timeout(secs(1), dropping(Arc::clone(&jobs))).await.is_err());
-    assert!(timeout(secs(1), finishing(Arc::clone(&jobs))).await.is_err());
-    sleep(secs(60)).await;
-    assert_eq!(mail(2, Arc::clone(&jobs)).await.unwrap(), 1);
-    let cut_off = mail(1, jobs).await;
-    assert!(matches!(cut_off, Err(Error::OutcomeUnknown { .. })), "{cut_off:?}");
-}

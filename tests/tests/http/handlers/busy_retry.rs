@@ -8,7 +8,6 @@ use std::sync::Mutex;
 
 use actix_web::{App, test};
 use tairlock_actix::{Idempotency, IdempotencyMiddleware};
-use tairlock_tests::HANG_TIMEOUT;
 
 use actix_web::web::{Data, Json, Path};
 use actix_web::{HttpResponse, post};
@@ -57,7 +56,10 @@ fn queue_mail(order: u64) {
 
 #[actix_web::test]
 async fn retry_after_a_busy_lock_is_served_with_one_mail() {
-    let client = Client::builder().in_memory().ttl(HANG_TIMEOUT).build().await.unwrap();
+    // A lock inside a handler fails only after five minutes.
+    tokio::time::pause();
+    let store = tairlock::testing::TestStore::with_tokio_time();
+    let client = store.client();
     let middleware = IdempotencyMiddleware::new(Idempotency::new(client.clone())).global_scope();
     let app = App::new().app_data(Data::new(client.clone())).wrap(middleware);
     let app = test::init_service(app.service(edit).service(ship).service(unmarked)).await;

@@ -114,7 +114,7 @@ async fn shows(call: (Feature, Driver), setting: Setting, is_set: bool) -> bool 
             | Setting::SparedWrites
             | Setting::ConfirmOfRun,
             _,
-        ) => !has_succeeded,
+        ) => !has_succeeded || store.elapsed() >= Duration::from_secs(60),
     }
 }
 

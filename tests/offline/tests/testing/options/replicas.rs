@@ -5,8 +5,8 @@ use std::{fmt::Debug, time::Duration};
 use tairlock_core::{Key, op::Op};
 
 use super::api::{
-    Client, ClientBuilder, Confirm, Error, Lock, LossReason, OnceStatus, WaitMode,
-    distributed_lock, run_once,
+    Client, ClientBuilder, Confirm, Error, Lock, LossReason, OnceStatus, Operation, Values,
+    WaitMode, distributed_lock, run_once,
     testing::{Fault, TestStore},
 };
 use crate::{
@@ -232,7 +232,8 @@ async fn failing_update_stores_nothing_after_the_first_miss() {
         let store = replicated();
         let value = store.machine_with("a", options).versioned::<i64>("n").default(0);
         store.set_replicas(0);
-        let first = run!(store, value.update(add_one));
+        let hasty = value.clone().timeout(Duration::from_secs(5));
+        let first = run!(store, hasty.update(add_one));
         assert!(matches!(first, Err(Error::MaybeCommitted { .. })), "{first:?}");
         let update = run!(store, value.update(add_one)).map(drop);
         let overwrite = run!(store, value.overwrite(&7)).map(drop);
@@ -242,6 +243,38 @@ async fn failing_update_stores_nothing_after_the_first_miss() {
         assert_eq!(call!(stored(&store)), Some(1));
         store.set_replicas(1);
         assert_eq!(call!(value.update(add_one)).unwrap(), 2);
+    }
+}
+
+#[tokio::test]
+async fn executed_write_outlasts_a_pause_unless_it_states_a_timeout() {
+    for (form, is_reply_lost) in (0..5).flat_map(|form| [(form, false), (form, true)]) {
+        let store = replicated();
+        let client = store.client();
+        let [value, other] = ["n", "m"].map(|key| client.versioned::<i64>(key).default(0));
+        call!(value.update(add_one)).unwrap();
+        call!(other.update(add_one)).unwrap();
+        store.set_replicas(0);
+        if is_reply_lost && form < 2 {
+            store.inject(Fault::reply_lost().during(Operation::Write));
+        }
+        let written = match form {
+            0 => run!(store, value.update(add_one)).map(drop),
+            1 => run!(store, Values::new([value.clone(), other]).update(|it| add_one(&mut it[0])))
+                .map(drop),
+            2 => run!(store, value.overwrite(&2)).map(drop),
+            3 => run!(store, client.fenced::<i64>("f").set(&2, 1)),
+            _ => {
+                let hasty = value.clone().timeout(Duration::from_secs(20));
+                let text = run!(store, hasty.update(add_one)).unwrap_err().to_string();
+                assert!(text.contains("state no `timeout` or one of 130 s"), "{text}");
+                assert!(store.elapsed() < Duration::from_secs(22));
+                continue;
+            }
+        };
+        assert!(written.is_ok(), "{form} {is_reply_lost}: {written:?}");
+        assert!((60..70).contains(&store.elapsed().as_secs()), "{form}: {:?}", store.elapsed());
+        assert_eq!(call!(stored(&store)), Some(if form == 3 { 1 } else { 2 }));
     }
 }
 

@@ -1,0 +1,297 @@
+//! A lock lasts as long as the work that began under it, and no run without a caller lasts for ever.
+
+#![allow(clippy::disallowed_methods, reason = "sleeps are on a virtual clock")]
+
+use std::{future::pending, time::Duration};
+
+use futures_util::{FutureExt as _, future::BoxFuture};
+use tairlock::{
+    Client, LossReason, ReleaseOutcome, distributed_lock, run_once,
+    testing::{Fault, TestStore},
+};
+use tokio::{
+    spawn,
+    time::{Instant, sleep, timeout},
+};
+
+use crate::{Log, Outcome, Runs, assert_unknown, jobs::Jobs as _, ms, secs};
+
+const WORK: Duration = secs(20);
+const FIVE_MINUTES: Duration = secs(300);
+const ETERNITY: Duration = secs(100_000);
+
+type Call = BoxFuture<'static, Outcome>;
+
+async fn work(time: Duration, ends: Runs) -> Outcome {
+    sleep(time).await;
+    Ok(ends.add())
+}
+
+#[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
+async fn plain(client: Client, time: Duration, ends: Runs) -> Outcome {
+    work(time, ends).await
+}
+
+#[run_once(key = "k", keep = "24h", on_error = retry, on_cancel = finish, using = client)]
+async fn stated(client: Client, time: Duration, ends: Runs) -> Outcome {
+    work(time, ends).await
+}
+
+#[distributed_lock(key = "own", when = is_locked, using = client)]
+#[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
+async fn stacked(client: Client, is_locked: bool, time: Duration, ends: Runs) -> Outcome {
+    work(time, ends).await
+}
+
+#[distributed_lock(key = "own", on_cancel = finish, using = client)]
+async fn finishing(client: Client, time: Duration, ends: Runs) -> Outcome {
+    work(time, ends).await
+}
+
+/// Its body gives up a second run, which must keep the locks beyond this one.
+#[run_once(key = "first", keep = "24h", on_error = retry, using = client)]
+async fn nested(client: Client, time: Duration, ends: Runs) -> Outcome {
+    timeout(secs(3), plain(client, time, ends)).await.unwrap_or(Ok(0))
+}
+
+#[derive(Clone)]
+struct Service(Client);
+
+impl Service {
+    #[run_once(key = "k", keep = "24h", on_error = retry, on_cancel = finish_on_clone, using = self.0)]
+    async fn method(&self, time: Duration, ends: Runs) -> Outcome {
+        work(time, ends).await
+    }
+}
+
+type Inner = fn(Client, Duration, Runs) -> Call;
+
+/// The calls that outlive their callers, and whether they have a time limit.
+const INNER: [(&str, Inner, bool); 7] = [
+    ("default", |c, t, e| plain(c, t, e).boxed(), true),
+    ("stated", |c, t, e| stated(c, t, e).boxed(), false),
+    ("below a lock", |c, t, e| stacked(c, true, t, e).boxed(), true),
+    ("below a lock that is not taken", |c, t, e| stacked(c, false, t, e).boxed(), true),
+    ("lock", |c, t, e| finishing(c, t, e).boxed(), false),
+    ("nested", |c, t, e| nested(c, t, e).boxed(), true),
+    ("method", |c, t, e| async move { Service(c).method(t, e).await }.boxed(), true),
+];
+
+#[distributed_lock(key = "account", using = client)]
+async fn locked(client: Client, call: Call) -> Outcome {
+    call.await
+}
+
+#[distributed_lock(keys = ["a", "account"], using = client)]
+async fn of_two(client: Client, call: Call) -> Outcome {
+    call.await
+}
+
+#[distributed_lock(key = "account", reentrant = true, on_cancel = finish, using = client)]
+async fn sharing(client: Client, call: Call) -> Outcome {
+    call.await
+}
+
+#[distributed_lock(key = "second", when = is_locked, using = client)]
+async fn second(client: Client, is_locked: bool, call: Call) -> Outcome {
+    call.await
+}
+
+async fn guarded(client: Client, call: Call) -> Outcome {
+    let _guard = client.lock("account").acquire().await?;
+    call.await
+}
+
+async fn released(client: Client, call: Call) -> Outcome {
+    let guards = client.lock_all(["a", "account"]).acquire().await?;
+    let result = call.await;
+    _ = guards.release().await?;
+    result
+}
+
+type Outer = fn(Client, Call) -> Call;
+
+/// The ways to hold the lock `account` around a call.
+const OUTER: [(&str, Outer); 7] = [
+    ("function", |c, call| locked(c, call).boxed()),
+    ("two keys", |c, call| of_two(c, call).boxed()),
+    ("a second lock", |c, call| locked(c.clone(), second(c, true, call).boxed()).boxed()),
+    ("one not taken", |c, call| locked(c.clone(), second(c, false, call).boxed()).boxed()),
+    ("reentrant", |c, call| locked(c.clone(), sharing(c, call).boxed()).boxed()),
+    ("guard", |c, call| guarded(c, call).boxed()),
+    ("released guards", |c, call| released(c, call).boxed()),
+];
+
+fn impatient(call: Call) -> Call {
+    async { timeout(secs(1), call).await.unwrap_or(Ok(0)) }.boxed()
+}
+
+/// Returns the time that another machine waits for the lock.
+async fn wait_for_account(store: &TestStore) -> Duration {
+    let began = Instant::now();
+    let guard = store.machine("rival").lock("account").wait(ETERNITY).acquire().await.unwrap();
+    _ = guard.release().await;
+    began.elapsed()
+}
+
+async fn next_run(store: &TestStore) -> Outcome {
+    store.machine("next").job("k").run(|_| async { Ok(99) }).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn next_holder_waits_for_the_work_of_a_cancelled_caller() {
+    for ((outer, hold), (inner, call, _)) in
+        OUTER.iter().flat_map(|it| INNER.map(|call| (it, call)))
+    {
+        for (is_around, fault) in
+            [false, true].into_iter().flat_map(|it| (0..4).map(move |n| (it, n)))
+        {
+            let case = format!(
+                "{inner} under {outer}, timeout around the lock: {is_around}, fault {fault}"
+            );
+            let (store, ends) = (TestStore::with_tokio_time(), Runs::default());
+            let call = call(store.client(), WORK, ends.clone());
+            let caller = spawn(match is_around {
+                true => impatient(hold(store.client(), call)),
+                false => hold(store.client(), impatient(call)),
+            });
+            sleep(ms(999)).await;
+            // The second event meets the hang-up.
+            if fault > 0 {
+                store.inject(Fault::reply_lost().after(fault - 1));
+            }
+            assert!(caller.await.unwrap().is_ok(), "{case}");
+            let waited = wait_for_account(&store).await;
+            assert!(ends.count() == 1 && waited < WORK + secs(2), "{case}: {waited:?}");
+            sleep(secs(15)).await;
+            store.assert_all_released();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn hung_run_ends_after_five_minutes_unless_it_states_finish() {
+    for ((outer, hold), (inner, call, is_limited)) in
+        [OUTER[0], OUTER[5]].iter().flat_map(|it| INNER.map(|call| (it, call)))
+    {
+        let (store, ends) = (TestStore::with_tokio_time(), Runs::default());
+        let call = call(store.client(), FIVE_MINUTES * 2, ends.clone());
+        _ = spawn(impatient(hold(store.client(), call))).await;
+        let waited = wait_for_account(&store).await;
+        // The lock lingers for 2 s behind work that was cut off.
+        let least = if is_limited { FIVE_MINUTES + secs(2) } else { FIVE_MINUTES * 2 - secs(1) };
+        assert!((least..least + secs(4)).contains(&waited), "{inner} under {outer}: {waited:?}");
+        assert_eq!(ends.count(), u32::from(!is_limited), "{inner} under {outer}");
+        if is_limited {
+            assert_unknown(next_run(&store).await);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn options_of_a_run_replace_its_limit() {
+    #[run_once(key = "k", keep = "24h", on_error = retry, max_hold = "20m", using = client)]
+    async fn long(client: Client) -> Outcome {
+        pending().await
+    }
+    #[run_once(key = "k", keep = "24h", rerun_unknown = true, using = client)]
+    async fn repeatable(client: Client) -> Outcome {
+        pending().await
+    }
+    #[run_once(key = "k", keep = "24h", on_error = retry, rerun_unknown_after = "1m", using = client)]
+    async fn repeatable_later(client: Client) -> Outcome {
+        pending().await
+    }
+    type Hung = fn(Client) -> Call;
+    let runs: [(Hung, u64); 3] = [
+        (|it| long(it).boxed(), 1_201),
+        (|it| repeatable(it).boxed(), 2),
+        (|it| repeatable_later(it).boxed(), 62),
+    ];
+    for (run, seconds) in runs {
+        let store = TestStore::with_tokio_time();
+        _ = spawn(impatient(locked(store.client(), run(store.client())).boxed())).await;
+        assert_eq!(wait_for_account(&store).await.as_secs(), seconds);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_default_run_stops_when_the_lock_of_a_function_is_lost() {
+    for (hold, call, ends_after_loss) in [(0, 0, 0), (0, 1, 1), (0, 3, 0), (3, 0, 0), (5, 0, 1)] {
+        for has_caller in [false, true] {
+            let (store, ends) = (TestStore::with_tokio_time(), Runs::default());
+            let whole =
+                OUTER[hold].1(store.client(), INNER[call].1(store.client(), WORK, ends.clone()));
+            spawn(if has_caller { whole } else { impatient(whole) });
+            sleep(secs(5)).await;
+            store.lose("account", LossReason::Expired);
+            sleep(WORK).await;
+            assert_eq!(ends.count(), ends_after_loss, "{hold} {call} {has_caller}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unrelated_locks_do_not_wait_for_an_orphan() {
+    let store = TestStore::with_tokio_time();
+    let client = store.client();
+    let of_other_task = client.lock("other").acquire().await.unwrap();
+    let caller = spawn(async move {
+        let older = client.lock("older").acquire().await.unwrap();
+        let beside = locked(client.clone(), work(secs(2), Runs::default()).boxed());
+        _ = tokio::join!(beside, impatient(plain(client.clone(), WORK, Runs::default()).boxed()));
+        let newer = client.lock("newer").acquire().await.unwrap();
+        (older.release().await.unwrap(), newer.release().await.unwrap())
+    });
+    assert_eq!(caller.await.unwrap(), (ReleaseOutcome::StillHeld, ReleaseOutcome::Released));
+    assert_eq!(of_other_task.release().await.unwrap(), ReleaseOutcome::Released);
+    store.assert_released("account");
+    store.assert_held("older");
+    sleep(WORK).await;
+    store.assert_all_released();
+}
+
+#[tokio::test(start_paused = true)]
+async fn orphan_finds_the_lock_of_its_caller() {
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
+    async fn reentering(client: Client) -> Outcome {
+        sleep(secs(5)).await;
+        sharing(client, async { Ok(7) }.boxed()).await
+    }
+    let store = TestStore::with_tokio_time();
+    _ = impatient(locked(store.client(), reentering(store.client()).boxed()).boxed()).await;
+    sleep(secs(5)).await;
+    assert_eq!(next_run(&store).await.unwrap(), 7);
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_waits_for_an_orphan_and_its_locks() {
+    let (store, ends) = (TestStore::with_tokio_time(), Runs::default());
+    let client = store.client();
+    _ = impatient(
+        locked(client.clone(), plain(client.clone(), WORK, ends.clone()).boxed()).boxed(),
+    )
+    .await;
+    assert!(client.shutdown(WORK * 2).await);
+    assert_eq!(next_run(&store).await.unwrap(), 1);
+    store.assert_all_released();
+}
+
+#[tokio::test(start_paused = true)]
+async fn cancelled_function_is_named_once_a_minute() {
+    #[distributed_lock(key = "account", using = client)]
+    async fn change_plan(client: Client) -> Outcome {
+        pending().await
+    }
+    let (store, log) = (TestStore::with_tokio_time(), Log::start());
+    for _ in 0..3 {
+        _ = timeout(secs(1), change_plan(store.client())).await;
+        sleep(secs(3)).await;
+    }
+    log.assert(&[
+        "`on_cancel = finish`, or with `on_cancel = drop` if that is harmless name=\"change_plan\"",
+    ]);
+    sleep(secs(60)).await;
+    _ = timeout(secs(3), change_plan(store.client())).await;
+    log.assert(&["change_plan"]);
+}
