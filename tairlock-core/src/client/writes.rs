@@ -1,25 +1,17 @@
-//! [`WritePolicy`]: the confirmation of a client's writes, and its warnings about them.
+//! [`WritePolicy`]: the confirmation of a client's writes.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
-use crate::{
-    Confirm, Expiry, Key,
-    scope::reentrancy::confirm_of_runs,
-    telemetry::misuse::log_created_with_keep,
-    value::{ValueRequest, WriteConfirm},
-};
+use crate::{Confirm, Key, scope::reentrancy::confirm_of_runs, value::WriteConfirm};
 
 /// What a client does about the writes that are no part of a lease or of a record.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct WritePolicy {
     confirm: Option<Confirm>,
     spares_writes: bool,
-    has_warned_of_keep: AtomicBool,
 }
 
 impl WritePolicy {
-    pub(super) fn new(confirm: Option<Confirm>, spares_writes: bool) -> Self {
-        Self { confirm, spares_writes, ..Self::default() }
+    pub(super) const fn new(confirm: Option<Confirm>, spares_writes: bool) -> Self {
+        Self { confirm, spares_writes }
     }
 
     /// Decides the confirmation of one write of `client`, which has these keys, each with its own
@@ -51,16 +43,4 @@ impl WritePolicy {
         });
         each.reduce(WriteConfirm::union)
     }
-
-    /// Takes a write that has created the value of `request`.
-    pub(crate) fn on_created(&self, request: &ValueRequest) {
-        if request.expiry == Expiry::Keep && is_first(&self.has_warned_of_keep) {
-            log_created_with_keep(&request.key);
-        }
-    }
-}
-
-fn is_first(has_warned: &AtomicBool) -> bool {
-    // The load keeps the writers of all threads from competing for one cache line.
-    !has_warned.load(Ordering::Relaxed) && !has_warned.swap(true, Ordering::Relaxed)
 }

@@ -40,10 +40,10 @@ pub enum ConfigError {
          effect, as on a timeout, or `.on_error(OnError::Retry)` if the next caller may run it again"
     )]
     MissingOnError,
-    /// The key of a run contains `%_`, which stands for an empty value, or ends in a single `:`.
+    /// The key of a run or of a written value contains `%_`, which stands for an empty value, or ends in a single `:`.
     #[error(
-        "the key `{key}` has an empty value (`%_`, or a `:` at its end), so all such runs would \
-         share one result; pass the missing id, or a word such as `none` for an optional part"
+        "the key `{key}` has an empty value (`%_`, or a `:` at its end), so all such calls would \
+         share their data; pass the missing id, or a word such as `none` for an optional part"
     )]
     #[non_exhaustive]
     EmptyValueInKey {
@@ -252,11 +252,38 @@ pub enum ConfigError {
         "the body has changed the length of its list of values; leave one copy for each, and remove a value by `optional`"
     )]
     ListResized,
+    /// A write with `expire = keep` would create its value, which would never expire. Nothing was written.
+    #[error(
+        "value `{key}` does not exist, so it has no expiry to keep; create it with a duration or \
+         `persist` as its `expire`, or for a window of time put the window's number into the key"
+    )]
+    #[non_exhaustive]
+    NoExpiryToKeep {
+        /// The key.
+        key: String,
+    },
+    /// A `default` stands in front of `text`, `bytes` or `integer`.
+    #[error(
+        "the `default` was encoded by another codec; choose the codec first, and then the default"
+    )]
+    DefaultBeforeCodec,
+    /// Two functions with `#[run_once]` have the same name and the same key. The second has not run.
+    #[error(
+        "two functions called `{name}` have the key `{key}`, so each would return the other's result; \
+         give one a key of its own, or state `name = \"{name}\"` on one if they are the same work or \
+         their keys never meet"
+    )]
+    #[non_exhaustive]
+    SharedRun {
+        /// The name of both functions.
+        name: &'static str,
+        /// The key of the refused call.
+        key: String,
+    },
     /// The body of an update writes a value, and may run again. That write was not sent.
     #[error(
         "value `{key}` is written inside the body of an update, and a conflict would repeat that \
-         write; update the values together by `keys` or `Values`, write after the update, or give \
-         it `max_attempts = 1`"
+         write; update the values together by `keys` or `Values`, or write after the update"
     )]
     #[non_exhaustive]
     WriteInsideUpdate {

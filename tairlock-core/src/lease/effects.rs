@@ -9,14 +9,10 @@ pub(crate) struct Effects {
     /// Whether no failover can lose the end of the run any more.
     pub(crate) has_confirmed_end: bool,
     pub(crate) phase: Phase,
-    /// Whether a write of a value has committed.
-    pub(crate) has_committed: bool,
-    /// Whether one has committed since the body last called `clear_unknown`.
+    /// Whether a write of a value has committed since the body last called `clear_unknown`.
     pub(crate) has_uncleared_commit: bool,
     /// The number of writes that may take effect, and whose answer the body has not got.
     pub(crate) open_writes: usize,
-    /// The number of calls of the library that have returned an error, and were not retried by it.
-    pub(crate) failed_calls: usize,
     /// Whether the body says that it may have done the work. The body can withdraw this.
     pub(crate) is_marked_by_body: bool,
     /// Whether `on_error` says so of every body that has begun. The body can withdraw this too.
@@ -45,16 +41,11 @@ pub(crate) enum Phase {
 
 impl Effects {
     /// Returns why a failure of the body leaves the outcome unknown; `None` if it does not.
-    ///
-    /// The order of a commit and a failed call does not count. Under `join!`, a reservation fails, the debit commits afterwards, and
-    /// the body returns the reservation's error: if that meant "nothing was done", the next caller would debit again.
     pub(crate) const fn doubt(self) -> Option<&'static str> {
         if self.is_marked_by_library {
             Some("a nested call may have done its work without returning its result")
         } else if self.open_writes > 0 {
             Some("a write of a value has no answer")
-        } else if self.has_committed && self.failed_calls > 0 {
-            Some("a write of a value has committed, and a call of tairlock has failed")
         } else if self.is_marked_by_body {
             Some("the body has called `mark_unknown`")
         } else if self.is_marked_by_option && !matches!(self.phase, Phase::Waiting) {

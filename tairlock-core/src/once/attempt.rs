@@ -48,9 +48,6 @@ impl OnceAttempt {
     ///
     /// - A write of a value ends in [`Error::MaybeCommitted`](crate::Error::MaybeCommitted), is still unanswered, or is dropped when
     ///   it can no longer be withdrawn.
-    /// - A write of a value has committed, and a call of the library has returned an error, in either order.
-    ///   A conflict that `#[optimistic_retry]` retries is not such an error, if its attempt wrote nothing.
-    ///   A function under `#[distributed_lock]` counts as one if it is skipped, or dropped while it releases its lock.
     /// - A function under `#[distributed_lock]` loses its lease.
     /// - A function with `on_cancel = finish` is cancelled, and continues in the background.
     /// - An update with `max_attempts = 1` fails after its body has succeeded.

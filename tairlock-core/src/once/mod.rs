@@ -11,6 +11,7 @@
 //! | begun | held by the caller | the outcome is unknown; the work runs again only if the caller allows that |
 
 mod attempt;
+mod functions;
 mod local;
 mod on_error;
 mod options;
@@ -21,6 +22,8 @@ mod run;
 mod status;
 
 pub use attempt::OnceAttempt;
+pub use functions::Declaration;
+pub(crate) use functions::Functions;
 pub(crate) use local::{LocalRecord, LocalRecords};
 pub use on_error::OnError;
 pub use options::OnceOptions;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
-use super::{on_error::OnError, rerun::Rerun, run::OnceRun};
+use super::{functions::Declaration, on_error::OnError, rerun::Rerun, run::OnceRun};
 use crate::{ConfigError, Expiry};
 
 /// The least time for which the record *begun* is stored.
@@ -23,6 +23,8 @@ pub struct OnceOptions {
     pub rerun_age: Option<Duration>,
     /// The name of a function that states another `name`. Its earlier records have this one.
     pub function: Option<&'static str>,
+    /// The function, if it states no `name`.
+    pub declaration: Option<&'static Declaration>,
     /// The SHA-256 of the chosen arguments, in hexadecimal.
     pub(crate) fingerprint: Option<String>,
 }

@@ -23,6 +23,10 @@ impl OnceRecord {
     /// The stored form.
     pub const CODEC: Codec<Self> = Codec::new("a record of `once`", Self::encode, Self::decode);
 
+    /// Stands for a result that could not be stored. It is neither text nor JSON, so that clients of
+    /// 0.2.0 fail to decode it, and say that the work is done.
+    pub(crate) const UNSTORED: &[u8] = b"\xfftairlock: the result could not be stored";
+
     /// Returns the record of a run that begins.
     #[must_use]
     pub const fn begun(id: u64, mut run: OnceRun) -> Self {

@@ -69,6 +69,8 @@ pub struct SentinelViews {
     sentinels: Vec<Sentinel>,
     /// The server that connections were opened to; `None` before the first.
     primary: Option<PrimaryView>,
+    /// The last primary that a second sentinel has named too.
+    seconded: Option<Address>,
     /// Whether the driver is checking that server.
     is_checking: bool,
     /// Since when that server has failed each check of the present dispute.
@@ -122,6 +124,7 @@ impl SentinelViews {
             name,
             sentinels,
             primary: None,
+            seconded: None,
             is_checking: false,
             failing_since: None,
             left: None,
@@ -139,6 +142,9 @@ impl SentinelViews {
         report: Result<Option<PrimaryView>, BackendError>,
         asked_at: Timestamp,
     ) -> Option<Address> {
+        if let Some(primary) = self.primary.as_ref().filter(|it| self.votes(&it.address) > 1) {
+            self.seconded = Some(primary.address.clone());
+        }
         let sentinel = self.sentinels.get_mut(index)?;
         let view = match report {
             Ok(Some(view)) => view,
@@ -284,15 +290,36 @@ impl SentinelViews {
     /// Returns the error of a client that has no primary yet, if the reason is a tie.
     #[must_use]
     pub fn tie(&self) -> Option<BackendError> {
-        let leaders = self.leaders();
-        let ([one, other, ..], None) = (&leaders[..], &self.primary) else { return None };
+        let ([one, other, ..], None) = (&self.leaders()[..], &self.primary) else { return None };
+        Some(self.disagreement(&one.address, &other.address))
+    }
+
+    /// Checks that a key which the primary lacks can be taken for missing.
+    ///
+    /// One client hears only a true sentinel, and another only a stray one. When both sentinels
+    /// answer again, neither outranks the other, and each client would grant locks on its own server.
+    ///
+    /// # Errors
+    /// A transient one, while a sentinel that answers disputes a primary that only one has ever named.
+    pub fn check_undisputed(&self) -> Result<(), BackendError> {
+        let Some(Dispute { sentinel, named, primary }) = self.dispute() else { return Ok(()) };
+        let is_tie = self.leaders().iter().any(|it| it.address == primary);
+        let is_answering = matches!(self.sentinels[sentinel].status, Status::Answered(_));
+        let is_seconded = self.seconded.as_ref() == Some(&primary) || self.votes(&primary) > 1;
+        if is_tie && is_answering && !is_seconded {
+            return Err(self.disagreement(&primary, &named));
+        }
+        Ok(())
+    }
+
+    fn disagreement(&self, one: &Address, other: &Address) -> BackendError {
         let text = format!(
-            "the sentinels disagree about the primary {:?}: as many name {} as {}, with the same \
-             epoch",
-            self.name, one.address, other.address
+            "the sentinels disagree about the primary {:?}: as many name {one} as {other}, with the \
+             same epoch",
+            self.name
         );
-        let hint = "correct the sentinel that is wrong";
-        Some(BackendError::new(BackendErrorKind::Unreachable, text).with_hint(hint))
+        BackendError::new(BackendErrorKind::Unreachable, text)
+            .with_hint("correct the sentinel that is wrong")
     }
 
     /// Returns the view that outranks all others; `None` in a tie.
@@ -451,6 +478,33 @@ mod tests {
         assert_eq!(views.lookup(START), found(1));
         assert_eq!(says(&mut views, 2, 3, 0), None);
         assert_eq!((views.lookup(START), views.tie()), (found(1), None));
+    }
+
+    #[test]
+    fn tie_stops_only_a_client_that_has_heard_one_side() {
+        let mut seconded = SentinelViews::new("main".into(), 2, TIMEOUT);
+        (0..2).for_each(|index| _ = says(&mut seconded, index, 1, 0));
+        assert_eq!(seconded.lookup(START), found(1));
+        says(&mut seconded, 1, 2, 0);
+        assert!(seconded.check_undisputed().is_ok());
+
+        let ends: [fn(&mut SentinelViews); 4] = [
+            |views| _ = says(views, 1, 1, 0),
+            |views| fails(views, 1),
+            |views| _ = says(views, 2, 1, 0),
+            |views| assert_eq!(says(views, 2, 2, 0), Some(server(2))),
+        ];
+        for end_dispute in ends {
+            let mut views = SentinelViews::new("main".into(), 3, TIMEOUT);
+            (1..3).for_each(|index| fails(&mut views, index));
+            says(&mut views, 0, 1, 0);
+            assert_eq!((views.lookup(START), views.check_undisputed()), (found(1), Ok(())));
+            says(&mut views, 1, 2, 0);
+            let error = views.check_undisputed().unwrap_err();
+            assert!(error.is_transient() && error.to_string().contains("correct the sentinel"));
+            end_dispute(&mut views);
+            assert_eq!(views.check_undisputed(), Ok(()));
+        }
     }
 
     #[test]

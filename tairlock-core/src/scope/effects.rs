@@ -22,11 +22,9 @@ pub fn report<T>(result: Result<T, Error>) -> Result<T, Error> {
 
 /// As [`report`], for an error that an attribute is about to turn into its function's result.
 pub(crate) fn reported(error: Error) -> Error {
-    let is_ambiguous = matches!(error, Error::MaybeCommitted { .. });
-    update_all(|effects| {
-        effects.failed_calls += 1;
-        effects.is_marked_by_library |= is_ambiguous;
-    });
+    if matches!(error, Error::MaybeCommitted { .. }) {
+        update_all(|effects| effects.is_marked_by_library = true);
+    }
     retried::note_error(error.is_conflict());
     error
 }
@@ -110,38 +108,9 @@ impl OpenWrite {
         for run in self.runs.drain(..) {
             run.with_effects(|effects| {
                 effects.open_writes -= 1;
-                effects.has_committed |= is_committed;
                 effects.has_uncleared_commit |= is_committed;
             });
         }
-    }
-}
-
-/// The result of a function under a lock, which its caller gets after the release. A drop before that counts as a failed call.
-///
-/// A debit commits under a lock, and a timeout drops the call during the release. The body around it has never seen the debit
-/// succeed, and returns an error.
-#[derive(Debug)]
-pub struct WithheldResult {
-    runs: Vec<Lease>,
-}
-
-impl WithheldResult {
-    /// Begins the wait for the release.
-    #[must_use]
-    pub fn begin() -> Self {
-        Self { runs: runs() }
-    }
-
-    /// Reports that the caller is getting the result.
-    pub fn deliver(mut self) {
-        self.runs.clear();
-    }
-}
-
-impl Drop for WithheldResult {
-    fn drop(&mut self) {
-        self.runs.iter().for_each(|run| run.with_effects(|effects| effects.failed_calls += 1));
     }
 }
 

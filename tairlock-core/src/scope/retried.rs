@@ -1,5 +1,4 @@
-//! [`RetriedConflicts`]: the conflicts that `#[optimistic_retry]` without a key meets, and hides
-//! from the body around it.
+//! [`RetriedConflicts`]: what an attempt of `#[optimistic_retry]` without a key has done before its conflict.
 
 use std::{
     cell::RefCell,
@@ -7,24 +6,20 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use super::reentrancy::{for_each_held, run_depth};
-use crate::{ConfigError, Key, Lease};
+use super::reentrancy::run_depth;
+use crate::{ConfigError, Key};
 
 thread_local! {
     /// The retry loops whose attempts are being polled, the innermost last.
     static POLLED: RefCell<Vec<RetriedConflicts>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The conflicts that the present attempt of a retry loop has reported to the runs around it.
-///
-/// Only these are withdrawn. Under `join!`, a reservation fails while a debit is retried: if the
-/// retry erased that failure too, the next caller would debit again.
+/// The present attempt of a retry loop, and the number of runs around that loop.
 #[derive(Clone, Debug)]
-pub struct RetriedConflicts(Arc<(Vec<Lease>, Mutex<Attempt>)>);
+pub struct RetriedConflicts(Arc<(usize, Mutex<Attempt>)>);
 
 #[derive(Debug, Default)]
 struct Attempt {
-    conflicts: usize,
     commits: usize,
     /// The value that the attempt has created last.
     created: Option<Key>,
@@ -36,12 +31,7 @@ impl RetriedConflicts {
     /// Begins a retry loop.
     #[must_use]
     pub fn begin() -> Self {
-        let mut runs = Vec::new();
-        // A lease that was entered twice gets each report twice, so it is listed twice.
-        for_each_held(|lease| {
-            runs.extend(lease.with_effects(|it| it.is_run).then(|| lease.clone()))
-        });
-        Self(Arc::new((runs, Mutex::default())))
+        Self(Arc::new((run_depth(), Mutex::default())))
     }
 
     /// Returns whether the present attempt has met a conflict, and has not gone on after it.
@@ -54,7 +44,7 @@ impl RetriedConflicts {
     ///
     /// # Errors
     /// [`ConfigError::ConflictAfterWrite`] if it has committed a write, which the next one would
-    /// repeat. Its conflict has cut work in half, and stays a failed call.
+    /// repeat. Its conflict has cut work in half.
     pub fn check_repeatable(&self, key: Option<&Key>) -> Result<(), ConfigError> {
         let has_committed = self.with_attempt(|it| {
             it.commits > usize::from(key.is_some() && key == it.created.as_ref())
@@ -63,12 +53,8 @@ impl RetriedConflicts {
     }
 
     /// Ends an attempt whose conflict is retried.
-    pub fn withdraw(&self) {
-        let Attempt { conflicts, .. } = self.with_attempt(std::mem::take);
-        let (runs, _) = &*self.0;
-        for run in runs {
-            run.with_effects(|it| it.failed_calls = it.failed_calls.saturating_sub(conflicts));
-        }
+    pub fn end_attempt(&self) {
+        self.with_attempt(std::mem::take);
     }
 
     /// Begins one poll of an attempt.
@@ -83,14 +69,11 @@ impl RetriedConflicts {
     }
 }
 
-/// Notes a reported error. A conflict belongs to the innermost loop alone, so it is withdrawn only once.
+/// Notes a reported error. A conflict belongs to the innermost loop alone.
 pub(super) fn note_error(is_conflict: bool) {
     _ = POLLED.try_with(|all| {
         if let Some(innermost) = all.borrow().last() {
-            innermost.with_attempt(|it| {
-                it.conflicts += usize::from(is_conflict);
-                it.ends_in_conflict = is_conflict;
-            });
+            innermost.with_attempt(|it| it.ends_in_conflict = is_conflict);
         }
     });
 }
@@ -100,7 +83,7 @@ pub(super) fn note_commit() {
     _ = POLLED.try_with(|all| {
         for each in all.borrow().iter() {
             // A run inside the attempt is not repeated, and neither is its write.
-            let is_repeated = run_depth() <= each.0.0.len();
+            let is_repeated = run_depth() <= each.0.0;
             each.with_attempt(|it| {
                 it.commits += usize::from(is_repeated);
                 it.ends_in_conflict = false;

@@ -113,7 +113,7 @@ impl ValueRequest {
         Ok(Self { confirm: Some(confirm), ..self })
     }
 
-    /// Removes the default, whose bytes belong to another codec.
+    /// Removes the default, so that a missing value stays missing.
     #[must_use]
     pub fn without_default(self) -> Self {
         Self { default: None, ..self }
@@ -176,8 +176,8 @@ macro_rules! __versioned_options {
         /// Sets when a written value expires. It applies to every write.
         ///
         /// Without it, a new value never expires, and an update or a `compare_and_set` of a value
-        /// that has an expiry fails with [`Error::Backend`](crate::Error::Backend). An update that
-        /// leaves the value unchanged writes nothing, and does not change the expiry.
+        /// that has an expiry fails with [`Error::Backend`](crate::Error::Backend). A duration or
+        /// `Persist` is written even by an update that leaves the value unchanged.
         pub fn expire(self, expiry: $crate::Expiry) -> Self {
             self.set(|request| request.expire(expiry))
         }

@@ -176,7 +176,7 @@ impl RetryLoop {
         let budget = self.budget.as_mut().map_err(|error| error.clone())?;
         self.conflicts.check_repeatable(key.as_ref())?;
         let at = budget.after_conflict(self.clock.now(), key)?;
-        self.conflicts.withdraw();
+        self.conflicts.end_attempt();
         if self.clock.now() < at {
             sleep_until(&self.clock, at);
         }

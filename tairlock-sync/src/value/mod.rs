@@ -11,7 +11,6 @@ pub(crate) use session::UpdateSession;
 use tairlock_core::{
     driver::value::access,
     proto::CacheEntry,
-    telemetry::misuse::log_default_before_codec,
     value::{Change, ValueOp, ValueRequest, WriteId},
 };
 
@@ -280,10 +279,10 @@ impl<T> Versioned<T> {
     }
 
     fn with_codec<U>(self, codec: Codec<U>) -> Versioned<U> {
-        if let Ok(ValueRequest { key, default: Some(_), .. }) = &self.request {
-            log_default_before_codec(key);
-        }
-        let request = self.request.map(ValueRequest::without_default);
+        let request = self.request.and_then(|request| match request.default {
+            Some(_) => Err(crate::ConfigError::DefaultBeforeCodec.into()),
+            None => Ok(request),
+        });
         Versioned { client: self.client, request, recall: self.recall, codec }
     }
 

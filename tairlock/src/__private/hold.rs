@@ -10,10 +10,7 @@ use std::{
 use pin_project_lite::pin_project;
 use tairlock_core::{
     macro_support::failure::FailurePolicy,
-    scope::{
-        cancellation::{DropCause, poll_held},
-        effects::WithheldResult,
-    },
+    scope::cancellation::{DropCause, poll_held},
 };
 
 use super::{
@@ -85,7 +82,7 @@ pin_project! {
         // In this order: the body is dropped before the locks.
         Acquiring { body: F, locks: BoxedLocks<V>, policy: FailurePolicy<T, O> },
         Running { #[pin] body: Fut, locks: BoxedLocks<V>, policy: FailurePolicy<T, O> },
-        Releasing { output: T, locks: BoxedLocks<V>, policy: FailurePolicy<T, O>, is_final: bool, withheld: WithheldResult },
+        Releasing { output: T, locks: BoxedLocks<V>, policy: FailurePolicy<T, O>, is_final: bool },
         Finished,
     }
 }
@@ -176,14 +173,7 @@ where
                     let HoldTaken::Running { locks, policy, .. } = self.as_mut().take() else {
                         unreachable!("{UNCHANGED}")
                     };
-                    let withheld = WithheldResult::begin();
-                    self.as_mut().put(|| Self::Releasing {
-                        output,
-                        locks,
-                        policy,
-                        is_final,
-                        withheld,
-                    });
+                    self.as_mut().put(|| Self::Releasing { output, locks, policy, is_final });
                 }
                 HoldView::Releasing { locks, policy, is_final, .. } => {
                     let lost = match locks.as_mut().poll_release(cx) {
@@ -191,12 +181,9 @@ where
                         Poll::Pending if *is_final && policy.is_cancelled() => None,
                         Poll::Pending => return Poll::Pending,
                     };
-                    let HoldTaken::Releasing { output, policy, withheld, .. } =
-                        self.as_mut().take()
-                    else {
+                    let HoldTaken::Releasing { output, policy, .. } = self.as_mut().take() else {
                         unreachable!("{UNCHANGED}")
                     };
-                    withheld.deliver();
                     return Poll::Ready(match lost {
                         Some(error) => policy.lease_lost(output, error),
                         None => output,

@@ -6,7 +6,7 @@ pub use tairlock_core::{
         listing::{Listed, Read, RecordScan, Wanted},
     },
     macro_support::run_once::{run_or_else, run_outcome},
-    once::{OnError, Rerun},
+    once::{Declaration, OnError, Rerun},
     scope::effects::begin_work,
     telemetry::{RunCount, RunEnd},
 };

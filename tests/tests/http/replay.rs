@@ -317,3 +317,32 @@ async fn keys_of_different_scopes_are_independent() {
     )
     .await;
 }
+
+#[actix_web::test]
+async fn sensitive_header_is_neither_stored_nor_replayed() {
+    use actix_web::{App, HttpResponse, http::header, test, web};
+    use tower::ServiceExt as _;
+    let idempotency = || tairlock_tower::Idempotency::new(tairlock::Client::in_memory());
+    let on_axum = axum::routing::post(async || {
+        let mut token = axum::http::HeaderValue::from_static("s3cret");
+        token.set_sensitive(true);
+        [("x-token", token)]
+    });
+    let layer = tairlock_tower::IdempotencyLayer::new(idempotency()).global_scope();
+    let on_axum = axum::Router::new().route("/", on_axum).layer(layer);
+    let on_actix = web::post().to(async || {
+        let mut token = header::HeaderValue::from_static("s3cret");
+        token.set_sensitive(true);
+        HttpResponse::Ok().insert_header(("x-token", token)).finish()
+    });
+    let middleware = tairlock_actix::IdempotencyMiddleware::new(idempotency()).global_scope();
+    let on_actix = test::init_service(App::new().route("/", on_actix).wrap(middleware)).await;
+    for is_first in [true, false] {
+        let request = axum::http::Request::post("/").header("idempotency-key", "k");
+        let response = on_axum.clone().oneshot(request.body(axum::body::Body::empty()).unwrap());
+        assert_eq!(response.await.unwrap().headers().contains_key("x-token"), is_first);
+        let request = test::TestRequest::post().insert_header(("idempotency-key", "k"));
+        let response = test::call_service(&on_actix, request.to_request()).await;
+        assert_eq!(response.headers().contains_key("x-token"), is_first);
+    }
+}

@@ -33,7 +33,7 @@ fn every_event_and_label_is_documented() {
 
 #[test]
 fn documented_tables_are_parsed() {
-    assert_eq!((metrics().len(), spans().len(), messages().len()), (20, 2, 42));
+    assert_eq!((metrics().len(), spans().len(), messages().len()), (20, 2, 41));
     let held = metrics().into_iter().find(|row| row.name == "tairlock_held").expect("a row");
     assert_eq!((held.kind.as_str(), held.labels), ("gauge", vec!["name".to_owned()]));
     let caught = std::panic::catch_unwind(|| check_scrape("tairlock_secret_total{name=\"x\"} 1"));

@@ -40,4 +40,9 @@ async fn is_not_send(count: std::rc::Rc<u8>) -> Result<u8, Error> {
     Ok(*count)
 }
 
+#[run_once(key = "notify:{order}", keep = "1h", on_error = retry)]
+async fn notify<Channel: 'static>(order: u64) -> Result<(), tairlock::Error> {
+    Ok(())
+}
+
 fn main() {}

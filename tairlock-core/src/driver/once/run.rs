@@ -7,6 +7,7 @@ use crate::{
     lease::effects::Phase,
     once::{OnError, OnceAttempt, OnceOptions, OnceRecord},
     scope::{begun_run::RunLimit, effects::with_unknown_outcome},
+    telemetry::once::log_unstored_result,
 };
 
 /// The encoding of a body's result; `None` if the body has failed.
@@ -24,13 +25,14 @@ pub struct BegunRun<G: DriverGuard> {
 impl<G: DriverGuard> BegunRun<G> {
     /// Takes a run whose record is `begun`.
     pub(super) fn new(
-        locked: LockedRecord<OnceRecord, G>,
+        mut locked: LockedRecord<OnceRecord, G>,
         begun: OnceRecord,
         options: &OnceOptions,
     ) -> Self {
         locked.guard().core().lease().with_effects(|effects| {
             effects.is_marked_by_option = options.on_error == Some(OnError::Unknown);
         });
+        locked.set_fallback(|done| done.done(OnceRecord::UNSTORED.to_vec()));
         RunLimit::report(locked.guard().core().lease(), options.rerun());
         Self { locked, expiry: options.done_expiry(begun.run()), begun: Box::new(begun) }
     }
@@ -87,11 +89,15 @@ impl<G: DriverGuard> BegunRun<G> {
         let lease = self.locked.guard().core().lease();
         let effects = lease.with_effects(|effects| *effects);
         match success.filter(|_| !effects.has_fallback_result) {
-            Some(Ok(result)) => {
+            Some(result) => {
+                // If the record stayed *begun*, finished work would be unknown, or would run again.
+                let result = result.unwrap_or_else(|error| {
+                    log_unstored_result(lease.key(), &error);
+                    OnceRecord::UNSTORED.to_vec()
+                });
                 self.locked.set_done((*self.begun).clone().done(result), self.expiry);
                 return true;
             }
-            Some(Err(error)) => self.locked.writer_mut().give_up(&error),
             None if self.locked.is_in_doubt() => {}
             None => self.locked.set_undone(),
         }

@@ -77,6 +77,9 @@ impl Endpoint {
 
     /// As [`Backend::check_missing`](crate::driver::backend::Backend::check_missing).
     pub(super) fn check_missing(&self, missing: Missing) -> Result<bool, BackendError> {
+        if let Source::Sentinels(watch, _) = &self.source {
+            watch.check_undisputed()?;
+        }
         if self.settings.accepts_eviction {
             return Ok(true);
         }

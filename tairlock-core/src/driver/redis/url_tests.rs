@@ -172,6 +172,8 @@ fn unusable_address_names_cause_and_remedy() {
         ("redis://h:1?db=3", EITHER_DATABASE),
         ("redis://h:1/?db=3", EITHER_DATABASE),
         ("redis://h:1/?database=3", EITHER_DATABASE),
+        ("redis://h:1?dbindex=3", EITHER_DATABASE),
+        ("redis://h:1?select=3", EITHER_DATABASE),
         ("redis://h:1/1?db=3", ["`redis://host/1` if programs", "`redis://host/3` if they obey"]),
         ("redis://h:1?DB=s3cretpw", ["the option `DB`", "`redis://host/N` if they obey"]),
         #[cfg(unix)]

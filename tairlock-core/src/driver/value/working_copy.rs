@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use crate::{
-    Codec, Error, Key,
+    Codec, ConfigError, Error, Expiry, Key,
     value::{Change, ValueRequest},
 };
 
@@ -13,6 +13,7 @@ pub struct WorkingCopy<T> {
     key: Key,
     codec: Codec<T>,
     default: Option<Arc<[u8]>>,
+    expiry: Expiry,
     /// The stored value of the last copy.
     stored: Option<Arc<[u8]>>,
     /// The stored value of the last copy, encoded again by this codec. Another program may have written an equal value with other
@@ -38,8 +39,8 @@ impl<T> WorkingCopy<T> {
     /// Creates the copies for an update of `request`.
     #[must_use]
     pub fn new(request: &ValueRequest, codec: Codec<T>) -> Self {
-        let default = request.default.clone();
-        Self { key: request.key.clone(), codec, default, stored: None, before: None }
+        let (default, expiry) = (request.default.clone(), request.expiry);
+        Self { key: request.key.clone(), codec, default, expiry, stored: None, before: None }
     }
 
     /// Returns the value of `copy`, or of the default if the key holds none.
@@ -63,11 +64,21 @@ impl<T> WorkingCopy<T> {
     /// Compares the changed copy with the original; `None` removes the value.
     ///
     /// # Errors
-    /// [`Error::Encode`].
+    /// [`Error::Encode`], [`ConfigError::NoExpiryToKeep`].
     pub fn diff(&self, value: Option<&T>) -> Result<Change, Error> {
         let after = value.map(|value| self.encode(value)).transpose()?;
         Ok(match after {
-            after if after == self.before => Change::Nothing,
+            // A seat is bought with `persist` by the customer who holds it. If that counted as no
+            // change, the seat would still expire.
+            after if after == self.before => match (&self.stored, self.expiry) {
+                (Some(stored), Expiry::Persist | Expiry::After(_)) => {
+                    Change::Write(Arc::clone(stored))
+                }
+                _ => Change::Nothing,
+            },
+            Some(_) if self.stored.is_none() && self.expiry == Expiry::Keep => {
+                return Err(ConfigError::NoExpiryToKeep { key: self.key.to_string() }.into());
+            }
             Some(Encoded { bytes, shape }) => {
                 self.codec.check_writable(&self.key, shape, &bytes)?;
                 if let (Some(stored), Some(before)) = (&self.stored, &self.before) {

@@ -138,6 +138,7 @@ impl Scene {
                 sleep(SECOND * 7 / 2).await;
                 store.set_replicas(0);
                 sleep(70 * SECOND).await;
+                store.set_replicas(1);
                 call
             }
             // During the body, and after the call.

@@ -5,9 +5,7 @@ use tairlock::{
     testing::{Fault, TestStore},
 };
 
-use crate::{
-    DECLINED, Outcome, RECORD, assert_unknown, jobs::Jobs as _, ms, next_caller, run_of, secs,
-};
+use crate::{DECLINED, Outcome, RECORD, assert_unknown, jobs::Jobs as _, ms, next_caller, secs};
 
 /// Runs a body that returns `result`, and whose end meets `fault`.
 async fn end_with(store: &TestStore, result: Outcome, fault: Fault) {
@@ -163,13 +161,12 @@ async fn store_large(first: Fault, copies: impl IntoIterator<Item = Fault>) -> T
 
 /// It was sent four times a second for a day, and each copy made the server refuse the writes of other clients.
 #[tokio::test]
-async fn large_result_that_a_full_server_refuses_is_given_up() {
+async fn large_result_that_a_full_server_refuses_is_given_up_and_its_work_is_done() {
     let full = || Fault::refused(BackendErrorKind::OutOfMemory);
     let store = store_large(full(), (0..4).map(|_| full())).await;
-    assert!(!is_done(&store).await);
-    let once = large(&store);
-    assert!(once.resolve_run(&run_of(&once).await, &vec![1]).await.unwrap());
-    assert!(!store.run(store.client().shutdown(secs(1))).await);
+    let later = large(&store).run(async |_| Outcome::Ok(Vec::new())).await.unwrap_err();
+    assert!(later.to_string().contains("is done, and does not run again"), "{later}");
+    assert!(store.run(store.client().shutdown(secs(1))).await);
     // A server that refuses every write uses up no copy.
     assert!(is_done(&store_large(full().times(100), []).await).await);
 }

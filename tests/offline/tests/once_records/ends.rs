@@ -8,10 +8,7 @@ use tairlock::{
 };
 use tokio::sync::oneshot;
 
-use crate::{
-    DECLINED, Log, Outcome, RECORD, Runs, assert_unknown, jobs::Jobs as _, ms, next_caller, run,
-    secs,
-};
+use crate::{DECLINED, Log, Outcome, RECORD, Runs, jobs::Jobs as _, ms, next_caller, run, secs};
 
 #[tokio::test]
 async fn end_during_an_outage_is_recorded_when_the_server_is_back() {
@@ -209,8 +206,8 @@ async fn result_that_cannot_be_encoded_is_returned_and_not_repeated() {
     let once = store.client().job("k");
     let fees = HashMap::from([((1, 2), 3)]);
     assert_eq!(once.run(|_| async { Outcome::Ok(fees.clone()) }).await.unwrap(), fees);
-    log.assert(&["was not recorded"]);
-    assert_unknown(next_caller(&store).await);
+    log.assert(&["its result could not be stored"]);
+    assert!(matches!(next_caller(&store).await, Err(Error::Decode { .. })));
 }
 
 #[tokio::test]

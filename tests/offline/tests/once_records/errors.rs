@@ -34,7 +34,7 @@ async fn change_missing(#[value] value: &mut u32, client: &Client) -> Outcome<()
 }
 
 #[tokio::test]
-async fn failed_call_is_unknown_only_after_a_commit() {
+async fn failed_call_is_unknown_only_after_a_commit_that_is_not_cleared() {
     type Call = fn(&Client) -> LocalBoxFuture<'_, Outcome<()>>;
     macro_rules! calls {
         ($client:ident: $($call:expr,)*) => {
@@ -62,7 +62,7 @@ async fn failed_call_is_unknown_only_after_a_commit() {
         it.job("busy").wait(secs(0)).run(|_| async { Outcome::Ok(()) }),
     };
     for (name, call) in calls {
-        for commits in [false, true] {
+        for (commits, clears) in [(false, false), (true, false), (true, true)] {
             let store = TestStore::new();
             let client = &store.client();
             let _busy = store.hold("busy");
@@ -73,13 +73,15 @@ async fn failed_call_is_unknown_only_after_a_commit() {
                     debit(client).await.unwrap();
                 }
                 let failed = call(client).await;
-                attempt.clear_unknown();
+                if clears {
+                    attempt.clear_unknown();
+                }
                 failed
             });
             failed.await.expect_err(name);
             let next = next_caller(&store).await;
             let is_right = matches!(
-                (commits, &next),
+                (commits && !clears, &next),
                 (false, Ok(99)) | (true, Err(Error::OutcomeUnknown { .. }))
             );
             assert!(is_right, "{name}, commits: {commits}, then {next:?}");

@@ -145,8 +145,11 @@ async fn key_that_only_resembles_an_empty_value_is_accepted() {
 /// Releases up to 0.1.15 accept such a key.
 #[tokio::test]
 async fn record_under_an_empty_value_can_still_be_reconciled() {
-    let client = TestStore::new().client();
-    let record = client.versioned_with("order:%_:tairlock:once", Codec::BYTES);
+    let store = TestStore::new();
+    let client = store.client();
+    let record = store
+        .machine_with("old", |it| it.prefix("order:%_"))
+        .versioned_with(":tairlock:once", Codec::BYTES);
     record.create(&b"begun 01\n".to_vec()).await.unwrap();
     let once = client.job::<u32>("order:%_");
     let OnceStatus::Unknown { run, .. } = once.status().await.unwrap() else {
@@ -259,4 +262,59 @@ async fn result_of_another_type_names_the_way_out() {
     assert!(error.to_string().contains("after `forget`, it would run a second time"), "{error}");
     assert!(once.forget().await.unwrap());
     assert!(once.run(|_| async { Outcome::Ok(true) }).await.unwrap());
+}
+
+#[tokio::test]
+async fn second_function_with_the_same_name_and_key_is_refused() {
+    struct Mail;
+    impl Mail {
+        #[tairlock::run_once(key = "send:{order}", keep = "1h", on_error = retry)]
+        async fn send(self, order: u32) -> Outcome {
+            Ok(1)
+        }
+    }
+    struct Sms;
+    impl Sms {
+        #[tairlock::run_once(key = "send:{order}", keep = "1h", on_error = retry)]
+        async fn send(self, order: u32) -> Outcome {
+            Ok(2)
+        }
+    }
+    struct Same;
+    impl Same {
+        #[tairlock::run_once(key = "send:{order}", name = "send", keep = "1h", on_error = retry)]
+        async fn send(self, order: u32) -> Outcome {
+            Ok(3)
+        }
+    }
+    struct Post;
+    impl Post {
+        #[tairlock::run_once(key = "post:{order}", keep = "1h", on_error = retry)]
+        async fn send(self, order: u32) -> Outcome {
+            Ok(4)
+        }
+    }
+    struct Fax(&'static str);
+    impl Fax {
+        #[tairlock::run_once(key = "{self.0}:{order}", keep = "1h", on_error = retry)]
+        async fn send(self, order: u32) -> Outcome {
+            Ok(5)
+        }
+    }
+    struct Telex(&'static str);
+    impl Telex {
+        #[tairlock::run_once(key = "{self.0}:{order}", keep = "1h", on_error = retry)]
+        async fn send(self, order: u32) -> Outcome {
+            Ok(6)
+        }
+    }
+    let _default = tairlock::testing::set_default(TestStore::new().client());
+    assert_eq!((Mail.send(1).await.unwrap(), Fax("fax").send(1).await.unwrap()), (1, 5));
+    for refused in [Sms.send(1).await, Sms.send(2).await, Telex("fax").send(1).await] {
+        let text = refused.unwrap_err().to_string();
+        assert!(text.contains("two functions called `send` have the key"), "{text}");
+    }
+    let others =
+        [Mail.send(2).await, Same.send(1).await, Post.send(1).await, Telex("telex").send(1).await];
+    assert_eq!(others.map(Result::unwrap), [1, 1, 4, 6]);
 }

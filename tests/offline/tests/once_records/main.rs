@@ -19,7 +19,6 @@ mod overtaken;
 mod preceded;
 mod reconcilers;
 mod reruns;
-mod retried;
 mod stacked;
 mod undo_wait;
 mod waiters;

@@ -3,6 +3,7 @@
 
 #[path = "../../../src/jobs.rs"]
 mod jobs;
+mod laws;
 mod properties;
 mod read_back;
 mod refusal;

@@ -72,6 +72,12 @@ fn assert_kept<T: Clone + Debug + PartialEq + Serialize + DeserializeOwned>(old:
 #[test]
 fn value_that_would_come_back_as_another_is_refused() {
     assert_refused(Delivery::Pickup { store: 1 }, Delivery::Locker { store: 1, pin: 2 });
+    #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+    #[serde(default, rename_all(serialize = "camelCase"))]
+    struct Receipt {
+        paid_cents: u64,
+    }
+    assert_refused(Receipt::default(), Receipt { paid_cents: 1_999 });
     assert_refused(Some(Some(1)), Some(None));
     assert_refused(vec![], vec![None, Some(Value::Null)]);
     // These have the bytes of the old value, and must not pass for no change.
@@ -100,12 +106,19 @@ fn value_that_comes_back_is_written() {
 }
 
 #[test]
-fn result_that_would_be_replayed_as_another_is_not_stored() {
+fn result_that_would_be_replayed_as_another_is_recorded_as_done_without_it() {
     let client = Client::in_memory();
     let once = client.job::<Delivery>("k").keep(std::time::Duration::from_secs(60));
     let run = || once.run(|_| Ok::<_, Error>(Delivery::Locker { store: 1, pin: 2 }));
     // The work is done, so its own caller gets the result.
     assert_eq!(run().unwrap(), Delivery::Locker { store: 1, pin: 2 });
-    let second = run();
-    assert!(matches!(second, Err(Error::OutcomeUnknown { .. })), "{second:?}");
+    let later =
+        once.clone().rerun_unknown(true).run(|_| -> Result<_, Error> { panic!("it is done") });
+    for error in [later.unwrap_err(), once.status().unwrap_err()] {
+        assert!(matches!(error, Error::Decode { .. }), "{error}");
+        assert!(
+            error.to_string().starts_with("the work `k` is done, and does not run again"),
+            "{error}"
+        );
+    }
 }

@@ -165,10 +165,13 @@ fn rows() -> Vec<(&'static str, Outcome, Outcome)> {
         row!(LOST, "below deny_unknown_fields", GIFT, Denying<Item1>, has(gift()), |it| it.cents += 1),
         row!(LOST, "a u128, in a flattened map of unknown fields", &["20000000000000000001"], Recipe, v2(20_000_000_000_000_000_001_u128), |it| it.cents += 1),
         row!(LOST, "a u64, read as f64", &["9007199254740993"], Has<f64>, has(9_007_199_254_740_993_u64), |it| it.cents += 1),
+        row!(LOST, "a flattened map of unknown fields beside a map", &["!10"], RecipeAndMap, r#"{"eu":10}"#, |it| _ = it.limits.insert("eu".into(), 7)),
         row!(LOST, "an f64, read as f32", &["0.123456789012"], Has<f32>, has(0.123_456_789_012), |it| it.cents += 1),
+        row!(LOST, "digits beyond those of an f64", &["0.10000000000000000001"], Has<f64>, r#"{"cents":5,"part":0.10000000000000000001}"#, |it| it.cents += 1),
         row!(LOST, "a field that had `skip`", &["77"], Skipping, v2(77), |it| it.cents += 1),
         row!(LOST, "a field that had `skip_deserializing`", &["77"], NotReading, v2(77), |it| it.cents += 1),
         row!(LOST, "a new name, read by the old version", &["Ada"], Named1, json(Named2 { cents: 5, full_name: "Ada".into() }), |it| it.cents += 1),
+        row!(LOST, "a field behind a map of other spellings", &[r#""new":7"#], Has<BTreeMap<u32, Ipv6Addr>>, has((0..3_000).map(|n| (n, format!("A::{n}"))).collect::<BTreeMap<_, _>>()).replace("}}", r#"},"new":7}"#), |it| it.cents += 1),
         row!(LOST, "one field among many aliases", &[r#""new":7"#], Has<Vec<Named2>>, has(names(3_000)).replace(r#""n2999""#, r#""n2999","new":7"#), |it| it.cents += 1),
 
         // The body replaces the thing that the later version's data belongs to, so that data should go.
@@ -204,6 +207,7 @@ fn rows() -> Vec<(&'static str, Outcome, Outcome)> {
         row!(HARMLESS, "a variant's name, by `alias`", &["Suspended"], Has<Renamed>, has(Status2::Frozen), |it| it.cents += 1),
         row!(HARMLESS, "an empty list, with skip_serializing_if", SIX, SparseList, v2([0; 0]), |it| it.cents += 1),
         row!(HARMLESS, "another spelling of an address", SIX, Has<Ipv6Addr>, has("2001:DB8:0::1"), |it| it.cents += 1),
+        row!(HARMLESS, "another spelling in each of many entries", SIX, Has<Vec<Ipv6Addr>>, has((0..3_000).map(|n| format!("A::{n}")).collect::<Vec<_>>()), |it| it.cents += 1),
         row!(HARMLESS, "an alias in each of many entries", &["full_name", "!\"name"], Has<Vec<Named2>>, has(names(3_000)), |it| it.cents += 1),
         row!(HARMLESS, "an alias of a large map", &["k2999"], Limits, json(HashMap::from([("old", map(3_000))])), |it| _ = it.new.remove("k0")),
         row!(HARMLESS, "skip_serializing_if in each of many entries", SIX, Has<Vec<SparseList>>, has((0..3_000).map(|cents| V2 { cents, new: [0; 0] }).collect::<Vec<_>>()), |it| it.cents += 1),
@@ -211,14 +215,11 @@ fn rows() -> Vec<(&'static str, Outcome, Outcome)> {
         // Harmless too, but the comparison cannot know that.
         row!(FALSE_ALARM, "a cache with `skip_deserializing` in both", SIX, NotReading, json(NotReading { cents: 5, new: 3 }), |it| { it.cents += 1; it.new = 4 }),
         row!(FALSE_ALARM, "a new field that still has its default", SIX, V1, v2(false), |it| it.cents += 1),
-        row!(FALSE_ALARM, "more spellings than can be tried", SIX, Has<Vec<Ipv6Addr>>, has((0..3_000).map(|n| format!("A::{n}")).collect::<Vec<_>>()), |it| it.cents += 1),
 
         // Losses that the comparison does not see.
         row!(UNSEEN, "a null that differs from the default", &["null"], V1, v2(None::<u8>), |it| it.cents += 1),
-        row!(UNSEEN, "digits beyond those of an f64", &["0.10000000000000000001"], Has<f64>, r#"{"cents":5,"part":0.10000000000000000001}"#, |it| it.cents += 1),
         row!(UNSEEN, "the order of a list, read as a set", &["[2,1]"], Has<BTreeSet<u8>>, has([2, 1]), |it| it.cents += 1),
         row!(UNSEEN, "an anagram of a missing field", &["new"], Anagram, v2(0), |it| it.cents += 1),
-        row!(UNSEEN, "a flattened map of unknown fields beside a map", &["!10"], RecipeAndMap, r#"{"eu":10}"#, |it| _ = it.limits.insert("eu".into(), 7)),
-        row!(UNSEEN, "the same, and two entries swap", &[r#"!"a":1"#], RecipeAndMap, r#"{"a":1,"b":2,"a":1,"b":2}"#, |it| it.limits.extend([("a".into(), 2), ("b".into(), 1)])),
+        row!(UNSEEN, "two entries of a map swap, beside a flattened one", &[r#"!"a":1"#], RecipeAndMap, r#"{"a":1,"b":2,"a":1,"b":2}"#, |it| it.limits.extend([("a".into(), 2), ("b".into(), 1)])),
     ]
 }

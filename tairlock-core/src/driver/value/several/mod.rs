@@ -121,6 +121,7 @@ impl SeveralValues {
     pub fn begin_update(&mut self, client: &ClientCore) -> Result<Body, Error> {
         let state = &client.state;
         let keys: Arc<[Key]> = self.keys().collect();
+        keys.iter().try_for_each(|key| client.check_key(key))?;
         let body = Body::of_several(self.client_id, Arc::clone(&keys), self.first().attempts)?;
         // A nested update would wait for others that wait for the update around it.
         self.turn =
@@ -230,15 +231,11 @@ impl SeveralValues {
             return self.end_unchanged(client).await;
         }
         let commit = self.transaction(changes, WriteId::from_seed(client.state.next_seed()))?;
-        let is_created =
-            |at: &usize| matches!(commit.parts[*at].action, ValueAction::Create { .. });
-        let created: Vec<_> = (0..commit.parts.len()).filter(is_created).collect();
         self.summary.writes += 1;
         let outcome = self.send(client, commit, self.confirm).await?;
         // The next update of one of these values alone must not begin on its copy from before.
         self.values.iter().for_each(|(_, entry)| entry.observe(&CachedValue::Unknown));
         let Some(found) = self.found(outcome, Operation::Write)? else {
-            created.into_iter().for_each(|at| client.state.writes.on_created(&self.values[at].0));
             self.summary.result = Some(UpdateResult::Committed);
             return Ok(true);
         };

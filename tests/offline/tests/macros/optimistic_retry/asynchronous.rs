@@ -103,7 +103,7 @@ async fn own_error_is_returned_only_for_current_value() {
 
 #[tokio::test]
 async fn unchanged_value_is_not_written() {
-    #[optimistic_retry(key = "ra:same", expire = "1s", using = client())]
+    #[optimistic_retry(key = "ra:same", expire = keep, using = client())]
     async fn body(#[value] n: &mut u64, add: u64) -> LockResult<u64> {
         *n += add;
         Ok(*n)

@@ -132,7 +132,7 @@ fn every_option_is_supported() {
         |n| Ok(format!("{n:x}").into_bytes()),
         |bytes| Ok(u32::from_str_radix(std::str::from_utf8(bytes)?, 16)?),
     );
-    #[optimistic_retry(key = "rb:hex", codec = HEX, default = start, expire = keep, using = client())]
+    #[optimistic_retry(key = "rb:hex", codec = HEX, default = start, expire = persist, using = client())]
     fn hex(#[value] n: &mut u32, start: u32) -> LockResult<u32> {
         *n += 1;
         Ok(*n)

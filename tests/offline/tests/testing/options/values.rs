@@ -103,8 +103,67 @@ async fn guarded_update_needs_its_lock() {
 }
 
 #[tokio::test]
-async fn missing_value_stays_missing_after_an_ignored_default_or_a_failed_change() {
-    let value = Client::in_memory().versioned::<i64>("k").default(5).integer();
+async fn option_or_key_that_cannot_work_fails_each_write() {
+    let (store, other) = (TestStore::new(), TestStore::new());
+    let value = |key| store.client().versioned::<i64>(key).default(0);
+    for (value, remedy) in [
+        (value("k").integer(), "choose the codec first"),
+        (value("k").expire(super::api::Expiry::Keep), "no expiry to keep"),
+        (value("cart:"), "has an empty value"),
+        (value("cart:%_:items"), "has an empty value"),
+    ] {
+        for written in [
+            call!(value.update(add_one)).map(drop),
+            call!(value.update_option(|n| Ok::<_, Error>(n.replace(1)))).map(drop),
+            call!(Values::new(value.clone()).update(add_one)).map(drop),
+            call!(value.create(&1)).map(drop),
+            call!(value.overwrite(&1)).map(drop),
+        ] {
+            assert!(
+                matches!(&written, Err(it @ Error::Config(_)) if it.to_string().contains(remedy)),
+                "{written:?}"
+            );
+        }
+    }
+    assert!(matches!(call!(value("cart:").compare_and_set(&1, 1)), Err(Error::Config(_))));
+    assert!(matches!(
+        call!(store.client().fenced::<i64>("cart:").set(&1, 1)),
+        Err(Error::Config(_))
+    ));
+    assert_eq!(call!(value("cart:").read()).unwrap().or(call!(value("k").read()).unwrap()), None);
+
+    let kept = other.client().versioned::<i64>("k").expire(LIFETIME.into());
+    call!(kept.create(&1)).unwrap();
+    other.inject(Fault::conflict());
+    run!(other, kept.clone().expire(super::api::Expiry::Keep).overwrite(&2)).unwrap();
+    assert_eq!(
+        (call!(kept.read()).unwrap().unwrap().value, ttl(other.server(), "k")),
+        (2, Some(LIFETIME))
+    );
+}
+
+#[tokio::test]
+async fn stated_expiry_is_set_on_a_value_that_stays_the_same() {
+    for (is_alone, expiry) in
+        [true, false].into_iter().flat_map(|it| [(it, None), (it, Some(LIFETIME * 2))])
+    {
+        let store = TestStore::new();
+        let seat = store.client().versioned::<i64>("k").expire(LIFETIME.into());
+        call!(seat.create(&7)).unwrap();
+        let seat = seat.expire(expiry.map_or(super::api::Expiry::Persist, Into::into));
+        call!(seat.update(|_| Err::<(), _>(Error::Closed))).unwrap_err();
+        assert_eq!(ttl(store.server(), "k"), Some(LIFETIME));
+        match is_alone {
+            true => call!(seat.update(|_| Ok::<_, Error>(()))).unwrap(),
+            false => call!(Values::new(seat).update(|_| Ok::<_, Error>(()))).unwrap(),
+        }
+        assert_eq!(ttl(store.server(), "k"), expiry.or(Some(Duration::MAX)));
+    }
+}
+
+#[tokio::test]
+async fn missing_value_stays_missing_after_a_failed_change() {
+    let value = Client::in_memory().versioned::<i64>("k").integer();
     assert!(matches!(call!(value.update(add_one)), Err(Error::NotFound { .. })));
     let failed = call!(value.update_option(|n| n.replace(1).ok_or(Error::Closed)));
     assert!(matches!(failed, Err(Error::Closed)), "{failed:?}");

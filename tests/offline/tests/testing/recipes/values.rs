@@ -16,20 +16,17 @@ async fn count_call(#[value] calls: &mut u32, user: u64, minute: u64) -> anyhow:
 async fn counter_that_is_created_again_still_expires() -> anyhow::Result<()> {
     let store = TestStore::new();
     let counter = store.client().versioned::<u32>("calls:7:0");
-    let kept = store.client().versioned::<u32>("kept").default(0).expire(Expiry::Keep);
-    kept.update(|_| anyhow::Ok(())).await?;
     for _ in 0..2 {
         assert_eq!(store.run(count_call(7, 0)).await?, 1);
         assert_eq!(store.run(count_call(7, 0)).await?, 2);
         store.advance(secs(121)).await;
         assert!(counter.read().await?.is_none());
     }
-    assert!(kept.read().await?.is_some());
     Ok(())
 }
 
 #[tokio::test]
-async fn only_a_write_changes_an_expiry() -> anyhow::Result<()> {
+async fn only_a_stated_expiry_replaces_the_stored_one() -> anyhow::Result<()> {
     let store = TestStore::new();
     let seats = ["unchanged", "renewed", "persisted"]
         .map(|key| store.client().versioned::<u32>(key).expire(Expiry::After(secs(60))));
@@ -38,14 +35,14 @@ async fn only_a_write_changes_an_expiry() -> anyhow::Result<()> {
     }
     store.advance(secs(40)).await;
     let assign = |user| move |holder: &mut u32| anyhow::Ok(std::mem::replace(holder, user));
-    seats[0].update(assign(7)).await?;
+    seats[0].clone().expire(Expiry::Keep).update(assign(7)).await?;
     let seen = seats[1].read().await?.unwrap();
     seats[1].compare_and_set(&seen.value, seen.version).await?;
     let unstated = store.client().versioned::<u32>("unchanged");
     unstated.update(assign(7)).await?;
     let error = unstated.update(assign(8)).await.unwrap_err().to_string();
     assert!(error.contains("`unchanged` has an expiry"), "{error}");
-    seats[2].clone().expire(Expiry::Persist).update(assign(8)).await?;
+    seats[2].clone().expire(Expiry::Persist).update(assign(7)).await?;
 
     for expected in [[false, true, true], [false, false, true]] {
         store.advance(secs(40)).await;
@@ -64,6 +61,25 @@ struct Wallet {
 #[optimistic_retry(key = "wallet:{user}", codec = Codec::LOSSY_JSON)]
 async fn deposit(#[value] wallet: &mut Wallet, user: u64, cents: u64) -> Result<(), Error> {
     wallet.cents += cents;
+    Ok(())
+}
+
+#[derive(Serialize, Deserialize)]
+struct Account {
+    cents: u64,
+    #[serde(flatten)]
+    rest: serde_json::Map<String, serde_json::Value>,
+}
+
+#[tokio::test]
+async fn flattened_map_keeps_the_fields_of_another_service() -> anyhow::Result<()> {
+    let client = TestStore::new().client();
+    let stored = client.versioned::<serde_json::Value>("account");
+    stored.create(&json!({"cents": 5, "vip": false, "limits": [1, 2.5, null]})).await?;
+    let account = client.versioned::<Account>("account");
+    account.update(|it| anyhow::Ok(std::mem::replace(&mut it.cents, 6))).await?;
+    let expected = json!({"cents": 6, "vip": false, "limits": [1, 2.5, null]});
+    assert_eq!(stored.read().await?.unwrap().value, expected);
     Ok(())
 }
 
