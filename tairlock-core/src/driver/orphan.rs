@@ -6,7 +6,7 @@
 use std::{
     any::Any,
     cell::RefCell,
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     future::poll_fn,
     sync::{
         Arc, Mutex, Weak,
@@ -19,7 +19,7 @@ use event_listener::EventListener;
 
 use super::lock;
 use crate::{
-    Lease,
+    Key, Lease,
     process::PerProcess,
     scope::reentrancy::{HeldLease, HeldScope, enclosing_locks, enter},
 };
@@ -74,10 +74,20 @@ impl Origin {
 /// The guards that stay until a term's body or an orphan has ended, with all orphans that it leaves.
 #[derive(Debug, Default)]
 pub struct Kept {
-    /// The last that has a guard releases its lock.
-    guards: Mutex<Vec<Arc<dyn Any + Send + Sync>>>,
+    inherited: Mutex<Inherited>,
     holders: Vec<Holder>,
-    _outer: Vec<Arc<Self>>,
+    /// The task of an orphan's caller. The orphan goes on in its name, because its guards and its
+    /// own orphans may be older than the move.
+    task: Option<u64>,
+    outer: Vec<Arc<Self>>,
+}
+
+#[derive(Debug, Default)]
+struct Inherited {
+    /// The last that has a guard releases its lock. An exclusive plain one has its key beside it.
+    guards: Vec<(Option<Key>, Arc<dyn Any + Send + Sync>)>,
+    /// The keys for which the work has waited.
+    awaited: HashSet<Key>,
 }
 
 impl Kept {
@@ -94,9 +104,39 @@ impl Kept {
         poll()
     }
 
-    pub(super) fn add(&self, guard: Arc<dyn Any + Send + Sync>) {
-        lock(&self.guards).push(guard);
+    /// Takes the `guard` of `lease`.
+    pub(super) fn add(&self, lease: &Lease, guard: Arc<dyn Any + Send + Sync>) {
+        let key = (lease.is_exclusive() && !lease.has_body()).then(|| lease.key().clone());
+        let inherited = &mut *lock(&self.inherited);
+        if key.as_ref().is_none_or(|key| !inherited.awaited.contains(key)) {
+            inherited.guards.push((key, guard));
+        }
     }
+
+    fn on_wait(&self, key: &Key) {
+        let mut inherited = lock(&self.inherited);
+        inherited.awaited.insert(key.clone());
+        let given_up: Vec<_> =
+            inherited.guards.extract_if(.., |it| it.0.as_ref() == Some(key)).collect();
+        drop(inherited);
+        drop(given_up);
+        self.outer.iter().for_each(|outer| outer.on_wait(key));
+    }
+}
+
+/// Takes a wait for the lock `key` by the code that is being polled.
+///
+/// An orphan that waits for a lock has not begun under it. That guard was one of a sibling under
+/// `join!`, and the orphan would wait for itself.
+pub(super) fn on_wait(key: &Key) {
+    if COUNT.load(SeqCst) > 0 {
+        polled().iter().filter_map(Weak::upgrade).for_each(|kept| kept.on_wait(key));
+    }
+}
+
+/// Returns the task in whose name the code is being polled, if that is not its own.
+fn acting_task() -> Option<u64> {
+    polled().iter().rev().find_map(|kept| kept.upgrade()?.task)
 }
 
 impl Drop for Kept {
@@ -126,7 +166,7 @@ pub(super) fn heirs(
     }
     let holder = match lease.has_body() {
         true => Holder::Body(lease.address()),
-        false => Holder::Task(task().unwrap_or(origin.waker)),
+        false => Holder::Task(acting_task().or_else(task).unwrap_or(origin.waker)),
     };
     let all = lock(ORPHANS.own());
     let later = all.get(&holder).into_iter().flatten().filter(|it| it.0 >= origin.calls_before);
@@ -165,10 +205,12 @@ impl CallerLocks {
     #[must_use]
     pub fn inherit(&mut self, task: Option<u64>) -> Orphan {
         let bodies = self.enclosing.iter().map(|held| Holder::Body(held.lease.address()));
-        let holders = bodies.chain([Holder::Task(task.unwrap_or(self.origin.waker))]).collect();
+        let task = acting_task().or(task).unwrap_or(self.origin.waker);
+        let holders = bodies.chain([Holder::Task(task)]).collect();
         // The caller may have become an orphan itself since this call began.
         let outer = self.outer.iter().cloned().chain(polled()).filter_map(|it| it.upgrade());
-        let kept = Arc::new(Kept { guards: Mutex::default(), holders, _outer: outer.collect() });
+        let (inherited, task) = (Mutex::default(), Some(task));
+        let kept = Arc::new(Kept { inherited, holders, task, outer: outer.collect() });
         for holder in &kept.holders {
             let heir = (self.origin.calls_before, Arc::downgrade(&kept));
             lock(ORPHANS.own()).entry(*holder).or_default().push(heir);

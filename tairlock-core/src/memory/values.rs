@@ -76,6 +76,9 @@ impl Store {
             (ValueAction::Overwrite { new, .. }, Some(held)) => {
                 self.write(key, new, after(held.version)?, now)
             }
+            (ValueAction::Overwrite { new, .. }, None) if new.expiry == Expiry::Keep => {
+                Ok(Response::KeyMissing)
+            }
             (ValueAction::Create { new, first } | ValueAction::Overwrite { new, first }, None) => {
                 let version = self.begin(*first, now);
                 self.write(key, new, version, now)

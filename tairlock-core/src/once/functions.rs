@@ -18,28 +18,29 @@ pub struct Declaration {
     pub template: Option<&'static str>,
 }
 
+/// A function, and the name of a type in it that shows the parameters of its `impl` or its trait.
+pub type Instance = (&'static Declaration, &'static str);
+
 /// The functions of each name, each with its last key.
 #[derive(Debug, Default)]
-pub(crate) struct Functions(Mutex<HashMap<&'static str, Vec<(&'static Declaration, Key)>>>);
+pub(crate) struct Functions(Mutex<HashMap<&'static str, Vec<(Instance, Key)>>>);
 
 impl Functions {
-    /// Takes a call of `function`, unless an earlier function has its name and its keys.
-    pub(crate) fn admit(
-        &self,
-        function: &'static Declaration,
-        key: &Key,
-    ) -> Result<(), ConfigError> {
+    /// Takes a call of `instance`, unless an earlier function has its name and its keys.
+    pub(crate) fn admit(&self, instance: Instance, key: &Key) -> Result<(), ConfigError> {
+        let (function, types) = instance;
         let mut all = lock_ignoring_poison(&self.0);
         let namesakes = all.entry(function.name).or_default();
-        let is_rival = |(other, last): &(&Declaration, Key)| {
-            let has_template = function.template.is_some() && function.template == other.template;
-            !ptr::eq(*other, function) && (has_template || last == key)
+        let is_same = |other: &Instance| ptr::eq(other.0, function) && other.1 == types;
+        let is_rival = |(other, last): &(Instance, Key)| {
+            let has_template = function.template.is_some() && function.template == other.0.template;
+            !is_same(other) && (has_template || last == key)
         };
         if namesakes.iter().any(is_rival) {
             return Err(ConfigError::SharedRun { name: function.name, key: key.to_string() });
         }
-        namesakes.retain(|(other, _)| !ptr::eq(*other, function));
-        namesakes.push((function, key.clone()));
+        namesakes.retain(|(other, _)| !is_same(other));
+        namesakes.push((instance, key.clone()));
         Ok(())
     }
 }

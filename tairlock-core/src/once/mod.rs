@@ -22,8 +22,8 @@ mod run;
 mod status;
 
 pub use attempt::OnceAttempt;
-pub use functions::Declaration;
 pub(crate) use functions::Functions;
+pub use functions::{Declaration, Instance};
 pub(crate) use local::{LocalRecord, LocalRecords};
 pub use on_error::OnError;
 pub use options::OnceOptions;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
-use super::{functions::Declaration, on_error::OnError, rerun::Rerun, run::OnceRun};
+use super::{functions::Instance, on_error::OnError, rerun::Rerun, run::OnceRun};
 use crate::{ConfigError, Expiry};
 
 /// The least time for which the record *begun* is stored.
@@ -24,7 +24,7 @@ pub struct OnceOptions {
     /// The name of a function that states another `name`. Its earlier records have this one.
     pub function: Option<&'static str>,
     /// The function, if it states no `name`.
-    pub declaration: Option<&'static Declaration>,
+    pub declaration: Option<Instance>,
     /// The SHA-256 of the chosen arguments, in hexadecimal.
     pub(crate) fingerprint: Option<String>,
 }

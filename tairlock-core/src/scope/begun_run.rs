@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, time::Duration};
 
-use crate::{Lease, once::Rerun, options::UNATTENDED_LIMIT};
+use crate::{Lease, once::Rerun, options::UNATTENDED_LIMIT, time::Timestamp};
 
 thread_local! {
     /// It is `Some(None)` while a call is polled whose own run has yet to begin.
@@ -15,6 +15,7 @@ pub struct RunLimit {
     /// The lease of the run.
     pub lease: Lease,
     rerun: Rerun,
+    began: Timestamp,
 }
 
 impl RunLimit {
@@ -22,7 +23,7 @@ impl RunLimit {
     pub(crate) fn report(lease: &Lease, rerun: Rerun) {
         _ = BEGUN.try_with(|begun| {
             if let Some(own @ None) = &mut *begun.borrow_mut() {
-                *own = Some(Self { lease: lease.clone(), rerun });
+                *own = Some(Self { lease: lease.clone(), rerun, began: lease.clock().now() });
             }
         });
     }
@@ -48,7 +49,9 @@ impl RunLimit {
         let limit = self.lease.rest_of_max_hold().unwrap_or(UNATTENDED_LIMIT);
         match self.rerun {
             Rerun::AtOnce if yields => Duration::ZERO,
-            Rerun::After(age) if yields => limit.min(age),
+            Rerun::After(age) if yields => {
+                limit.min((self.began + age).since(self.lease.clock().now()))
+            }
             _ => limit,
         }
     }

@@ -322,7 +322,7 @@ async fn keys_of_different_scopes_are_independent() {
 async fn sensitive_header_is_neither_stored_nor_replayed() {
     use actix_web::{App, HttpResponse, http::header, test, web};
     use tower::ServiceExt as _;
-    let idempotency = || tairlock_tower::Idempotency::new(tairlock::Client::in_memory());
+    let idempotency = || Idempotency::new(Client::in_memory());
     let on_axum = axum::routing::post(async || {
         let mut token = axum::http::HeaderValue::from_static("s3cret");
         token.set_sensitive(true);

@@ -1,6 +1,7 @@
 local held = redis.call('EXGET', KEYS[1])
 local value, left = ARGV[3], tonumber(ARGV[4]) and ARGV[4]
 if not held then
+  if ARGV[1] == 'overwrite' and ARGV[4] == 'keep' then return {'none'} end
   local version = ARGV[2]
   if version == 'clock' then
     local now = redis.call('TIME')

@@ -11,6 +11,8 @@ if held[1] and held[2] then
   version = redis.call('HGET', KEYS[1], 'version')
 elseif redis.call('EXISTS', KEYS[1]) == 1 then
   return {'kind', 'hash'}
+elseif ARGV[1] == 'overwrite' and ARGV[5] == 'keep' then
+  return {'none'}
 elseif ARGV[2] == 'clock' then
   local now = redis.call('TIME')
   version = string.format('%.0f', now[1] * 1000000 + now[2])

@@ -318,3 +318,29 @@ async fn second_function_with_the_same_name_and_key_is_refused() {
         [Mail.send(2).await, Same.send(1).await, Post.send(1).await, Telex("telex").send(1).await];
     assert_eq!(others.map(Result::unwrap), [1, 1, 4, 6]);
 }
+
+#[tokio::test]
+async fn parameter_of_an_impl_makes_another_function_but_that_of_an_argument_does_not() {
+    struct Notifier<C>(C);
+    impl<C: Send + 'static> Notifier<C> {
+        #[tairlock::run_once(key = "send:{order}", keep = "1h", on_error = retry)]
+        async fn send(self, order: u32) -> Outcome {
+            Ok(1)
+        }
+    }
+    #[tairlock::run_once(key = "job", keep = "1h", on_error = retry, on_cancel = drop)]
+    async fn call<F, Work>(body: F) -> Outcome
+    where
+        for<'a> F: Fn(&'a str) -> Work,
+        Work: Future<Output = Outcome>,
+    {
+        body("").await
+    }
+    let _default = tairlock::testing::set_default(TestStore::new().client());
+    assert_eq!(Notifier(0_u8).send(1).await.unwrap(), 1);
+    assert!(matches!(Notifier(0_i8).send(1).await, Err(Error::Config(_))));
+    assert_eq!(
+        (call(|_| async { Ok(2) }).await.unwrap(), call(|_| async { Ok(3) }).await.unwrap()),
+        (2, 2)
+    );
+}

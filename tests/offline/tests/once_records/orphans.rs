@@ -206,7 +206,7 @@ async fn options_of_a_run_replace_its_limit() {
     let runs: [(Hung, u64); 3] = [
         (|it| long(it).boxed(), 1_201),
         (|it| repeatable(it).boxed(), 2),
-        (|it| repeatable_later(it).boxed(), 62),
+        (|it| repeatable_later(it).boxed(), 61),
     ];
     for (run, seconds) in runs {
         let store = TestStore::with_tokio_time();
@@ -249,6 +249,50 @@ async fn unrelated_locks_do_not_wait_for_an_orphan() {
     store.assert_held("older");
     sleep(WORK).await;
     store.assert_all_released();
+}
+
+#[tokio::test(start_paused = true)]
+async fn orphan_does_not_keep_the_guard_for_which_it_waits() {
+    #[run_once(key = "k", keep = "24h", on_error = unknown, using = client)]
+    async fn pay(client: Client, delay: Duration) -> Outcome {
+        sleep(delay).await;
+        locked(client, async { Ok(7) }.boxed()).await
+    }
+    for delay in [0, 5] {
+        let store = TestStore::with_tokio_time();
+        let sibling = guarded(store.client(), work(secs(2), Runs::default()).boxed());
+        _ = tokio::join!(sibling, impatient(pay(store.client(), secs(delay)).boxed()));
+        sleep(secs(delay + 1)).await;
+        assert_eq!(next_run(&store).await.unwrap(), 7, "{delay}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn guard_keeps_its_orphan_when_its_own_function_moves() {
+    for hang_up in [ms(500), secs(2)] {
+        let (store, ends) = (TestStore::with_tokio_time(), Runs::default());
+        let run = impatient(plain(store.client(), WORK, ends.clone()).boxed());
+        let body = guarded(store.client(), run.then(|_| work(secs(2), Runs::default())).boxed());
+        #[distributed_lock(key = "own", on_cancel = finish, using = client)]
+        async fn moving(client: Client, body: Call) -> Outcome {
+            body.await
+        }
+        _ = spawn(timeout(hang_up, moving(store.client(), body.boxed()))).await;
+        wait_for_account(&store).await;
+        assert_eq!(ends.count(), 1, "{hang_up:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn neither_a_downgrade_nor_close_takes_the_lock_from_an_orphan() {
+    let (store, ends) = (TestStore::with_tokio_time(), Runs::default());
+    let client = store.client();
+    let writer = client.rw_lock("account").write().await.unwrap();
+    _ = impatient(stated(client.clone(), WORK, ends.clone()).boxed()).await;
+    drop(writer.downgrade().await.unwrap());
+    client.close().await;
+    let reader = store.machine("rival").rw_lock("account").wait(ETERNITY).read().await;
+    assert!(reader.is_ok() && ends.count() == 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -47,6 +47,7 @@ types! {
     struct Limits { #[serde(alias = "old")] new: HashMap<String, u32> }
     struct Mail1 { email: String }
     struct Mail2 { email: String, is_verified: bool }
+    #[serde(tag = "is")] enum Booking { Charge { #[serde(alias = "sum")] cents: u64, unit: Status2 }, Refund { #[serde(default)] sum: u64 }, Void {} }
     struct Anagram { cents: u64, #[serde(default)] wen: u8 }
 }
 
@@ -172,6 +173,9 @@ fn rows() -> Vec<(&'static str, Outcome, Outcome)> {
         row!(LOST, "a field that had `skip_deserializing`", &["77"], NotReading, v2(77), |it| it.cents += 1),
         row!(LOST, "a new name, read by the old version", &["Ada"], Named1, json(Named2 { cents: 5, full_name: "Ada".into() }), |it| it.cents += 1),
         row!(LOST, "a field behind a map of other spellings", &[r#""new":7"#], Has<BTreeMap<u32, Ipv6Addr>>, has((0..3_000).map(|n| (n, format!("A::{n}"))).collect::<BTreeMap<_, _>>()).replace("}}", r#"},"new":7}"#), |it| it.cents += 1),
+        row!(LOST, "a field that another variant reads", &[r#""Void","unit""#], Has<Vec<Booking>>, r#"{"cents":5,"part":[{"is":"Void","unit":"Active"},{"is":"Charge","cents":1,"unit":"Active"}]}"#, |it| it.cents += 1),
+        row!(LOST, "the same, by an alias", &[r#""Void","sum""#], Has<Vec<Booking>>, r#"{"cents":5,"part":[{"is":"Charge","sum":1,"unit":"Active"},{"is":"Void","sum":1}]}"#, |it| it.cents += 1),
+        row!(LOST, "a field behind many lists of other spellings", &[r#""new":7"#], Has<BTreeMap<u32, Vec<Ipv6Addr>>>, has((0..300).map(|n| (n, [format!("A::{n}")])).collect::<BTreeMap<_, _>>()).replace("}}", r#"},"new":7}"#), |it| it.cents += 1),
         row!(LOST, "one field among many aliases", &[r#""new":7"#], Has<Vec<Named2>>, has(names(3_000)).replace(r#""n2999""#, r#""n2999","new":7"#), |it| it.cents += 1),
 
         // The body replaces the thing that the later version's data belongs to, so that data should go.
@@ -204,6 +208,7 @@ fn rows() -> Vec<(&'static str, Outcome, Outcome)> {
         row!(HARMLESS, "an untyped Value", GIFT, Has<Value>, r#"{"cents":5,"part":{"z":1.50,"is_gift":true}}"#, |it| it.cents += 1),
         row!(HARMLESS, "a name, by `alias`", &["full_name"], Named2, json(Named1 { cents: 5, name: "Ada".into() }), |it| it.cents += 1),
         row!(HARMLESS, "the same, and that field changes", &["Bob", "!Ada"], Named2, json(Named1 { cents: 5, name: "Ada".into() }), |it| it.full_name = "Bob".into()),
+        row!(HARMLESS, "an alias that is a new field of another variant", SIX, Has<Vec<Booking>>, r#"{"cents":5,"part":[{"is":"Charge","sum":7,"unit":"Active"},{"is":"Refund"}]}"#, |it| it.cents += 1),
         row!(HARMLESS, "a variant's name, by `alias`", &["Suspended"], Has<Renamed>, has(Status2::Frozen), |it| it.cents += 1),
         row!(HARMLESS, "an empty list, with skip_serializing_if", SIX, SparseList, v2([0; 0]), |it| it.cents += 1),
         row!(HARMLESS, "another spelling of an address", SIX, Has<Ipv6Addr>, has("2001:DB8:0::1"), |it| it.cents += 1),

@@ -134,7 +134,6 @@ async fn option_or_key_that_cannot_work_fails_each_write() {
 
     let kept = other.client().versioned::<i64>("k").expire(LIFETIME.into());
     call!(kept.create(&1)).unwrap();
-    other.inject(Fault::conflict());
     run!(other, kept.clone().expire(super::api::Expiry::Keep).overwrite(&2)).unwrap();
     assert_eq!(
         (call!(kept.read()).unwrap().unwrap().value, ttl(other.server(), "k")),
