@@ -18,14 +18,18 @@ pub(super) fn commands(
     key: &Key,
     may_list: bool,
 ) -> Batch {
-    let wait = dialect::wait_for(request.awaited, request.limit);
-    let role = if request.lists { dialect::role() } else { Batch::new() };
+    let mut wait = dialect::wait_for(request.awaited, request.limit);
+    let mut role = if request.lists { dialect::role() } else { Batch::new() };
     match request.order {
         Order::WaitLast { look, has_barrier } => {
-            let look =
-                look.into_iter().flat_map(|of| endpoint.look_query(of, LookForm::Short, may_list));
-            let barrier = has_barrier.then(|| dialect::write_beside(key));
-            role.into_iter().chain(look).chain(barrier).chain(wait).collect()
+            let mut batch = Batch::with_capacity(2);
+            batch.append(&mut role);
+            if let Some(of) = look {
+                batch.extend(endpoint.look_query(of, LookForm::Short, may_list));
+            }
+            batch.extend(has_barrier.then(|| dialect::write_beside(key)));
+            batch.append(&mut wait);
+            batch
         }
         Order::WaitFirst { takes_census } => {
             let census = if takes_census { dialect::query_census() } else { Batch::new() };

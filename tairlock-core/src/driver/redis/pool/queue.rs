@@ -41,6 +41,15 @@ pub(super) enum Kind {
 }
 
 impl Kind {
+    pub(super) fn of(op: &Op) -> Self {
+        match op {
+            Op::Confirmed(op) if matches!(op.op, Op::WaitReplicas { .. }) => Self::Duty(op.confirm),
+            Op::Confirmed(op) if op.patience.is_some() => Self::Patient(op.confirm, op.each),
+            Op::Confirmed(op) => Self::Confirmed(op.confirm, op.each),
+            _ => Self::Op,
+        }
+    }
+
     pub(super) const fn is_patient(self) -> bool {
         matches!(self, Self::Patient(..))
     }
@@ -49,14 +58,7 @@ impl Kind {
 impl Work {
     pub(super) fn kind(&self) -> Kind {
         match self {
-            Self::Op(Op::Confirmed(op), _) if matches!(op.op, Op::WaitReplicas { .. }) => {
-                Kind::Duty(op.confirm)
-            }
-            Self::Op(Op::Confirmed(op), _) if op.patience.is_some() => {
-                Kind::Patient(op.confirm, op.each)
-            }
-            Self::Op(Op::Confirmed(op), _) => Kind::Confirmed(op.confirm, op.each),
-            Self::Op(..) => Kind::Op,
+            Self::Op(op, _) => Kind::of(op),
             Self::Batch(_) => Kind::Batch,
         }
     }
@@ -201,7 +203,9 @@ impl JobQueue {
     ) -> Vec<Key> {
         let earlier = group.len();
         let mut keys: usize = group.iter().map(|job| job.work.key_count()).sum();
-        for job in self.take_all() {
+        // One turn through the queue, which keeps its order and its memory.
+        for _ in 0..self.jobs.len() {
+            let Some(job) = self.jobs.pop_front() else { break };
             let is_due = job.work.kind() == kind && self.is_ready(&job);
             keys += if is_due { job.work.key_count() } else { 0 };
             if is_due && (group.is_empty() || keys <= MAX_KEYS) {
