@@ -106,16 +106,8 @@ fn libraries(baseline: Subject, setting: Setting) -> Vec<Subject> {
 }
 
 pub(crate) fn all() -> Vec<Scenario> {
-    [
-        free_locks(),
-        busy_locks(),
-        several_holders(),
-        crowds(),
-        counters(),
-        runs_once(),
-        with_replica(),
-    ]
-    .concat()
+    [hosted(), free_locks(), busy_locks(), several_holders(), crowds(), counters(), runs_once()]
+        .concat()
 }
 
 pub(crate) fn by_title(title: &str) -> Result<Scenario> {
@@ -227,26 +219,34 @@ fn runs_once() -> Vec<Scenario> {
     vec![own_keys("Work that runs once", 1, &[Bare, FirstRun, Replay])]
 }
 
-/// The primary is 1 ms away, and its replica 1 ms further.
-fn with_replica() -> Vec<Scenario> {
-    let replicated = |work: &str, callers, subjects: &[Subject]| {
+/// The primary is 0.5 ms away, and its replica 0.5 ms further.
+fn hosted() -> Vec<Scenario> {
+    let hosted = |work: &str, callers, subjects: &[Subject]| {
         let from = if callers == 1 { "one caller".into() } else { format!("{callers} callers") };
         Scenario {
-            server: Kind::Replicated,
-            round_trip: Duration::from_millis(1),
-            ..own_keys(format!("With a replica: {work} from {from}"), callers, subjects)
+            server: Kind::Hosted,
+            round_trip: Duration::from_micros(500),
+            ..own_keys(format!("Hosted: {work} from {from}"), callers, subjects)
         }
     };
     let locks = [BareWait, Tairlock, TairlockSync];
+    let with_peers = [&locks[..], &[Unconfirmed], &Subject::other_libraries(Tuned)].concat();
     vec![
-        replicated("free locks", 1, &locks),
-        replicated("free locks", 64, &locks),
-        replicated("free locks", 256, &locks),
-        Scenario { mode: Mode::Several, ..replicated("100 locks at once", 1, &locks) },
-        replicated("updates", 1, &[IncrWait, Update]),
-        replicated("updates", 64, &[IncrWait, Update]),
-        replicated("runs", 1, &[BareWait, FirstRun]),
-        replicated("runs", 64, &[BareWait, FirstRun]),
+        hosted("free locks", 1, &with_peers),
+        hosted("free locks", 16, &locks),
+        hosted("free locks", 64, &with_peers),
+        Scenario {
+            server: Kind::Replicated,
+            ..hosted("without the memory limit, locks", 64, &locks)
+        },
+        hosted("free locks", 256, &locks),
+        Scenario { mode: Mode::Several, ..hosted("100 locks at once", 1, &locks) },
+        Scenario { mode: Mode::Read, ..hosted("read locks", 1, &locks[..2]) },
+        Scenario { mode: Mode::Read, ..hosted("read locks", 64, &locks[..2]) },
+        hosted("updates", 1, &[IncrWait, Update]),
+        hosted("updates", 64, &[IncrWait, Update]),
+        hosted("runs", 1, &[BareWait, FirstRun]),
+        hosted("runs", 64, &[BareWait, FirstRun]),
     ]
 }
 

@@ -30,9 +30,11 @@ pub(crate) enum Kind {
     Cluster,
     /// A primary of Redis 7, and a replica at [`REPLICA_ROUND_TRIP`].
     Replicated,
+    /// The same with a memory limit and `volatile-lru`, as a provider sets it up.
+    Hosted,
 }
 
-const REPLICA_ROUND_TRIP: Duration = Duration::from_millis(1);
+const REPLICA_ROUND_TRIP: Duration = Duration::from_micros(500);
 
 /// Servers on loopback, which end with this value.
 #[derive(Default)]
@@ -49,11 +51,9 @@ impl Servers {
         let path =
             |name| env::var(name).with_context(|| format!("{name} is not set; use bench/run"));
         let program = path(match kind {
-            Kind::Redis7 | Kind::TairString | Kind::Tls | Kind::Cluster | Kind::Replicated => {
-                "TAIRLOCK_REDIS_SERVER"
-            }
             Kind::Redis8 => "TAIRLOCK_REDIS8_SERVER",
             Kind::Valkey => "TAIRLOCK_VALKEY_SERVER",
+            _ => "TAIRLOCK_REDIS_SERVER",
         })?;
         let mut servers = Self::default();
         for _ in 0..count {
@@ -67,6 +67,9 @@ impl Servers {
                 command.args(["--cluster-enabled", "yes", "--cluster-config-file"]).arg(&file);
                 command.arg("--cluster-port").arg(free_port()?.to_string());
                 servers.files.push(file);
+            }
+            if kind == Kind::Hosted {
+                command.args(["--maxmemory", "1gb", "--maxmemory-policy", "volatile-lru"]);
             }
             let mut url = plain_url(port);
             if kind == Kind::Tls {
@@ -91,7 +94,7 @@ impl Servers {
         if kind == Kind::Cluster {
             servers.form_cluster()?;
         }
-        if kind == Kind::Replicated {
+        if matches!(kind, Kind::Replicated | Kind::Hosted) {
             servers.add_replica(&program)?;
         }
         Ok(servers)

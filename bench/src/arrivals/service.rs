@@ -23,26 +23,27 @@ pub(crate) struct Service {
 pub(crate) fn all() -> Vec<Service> {
     let one_value = Traffic { instances: 4, keys: 1, work: Duration::ZERO };
     let slow_body = Traffic { work: Duration::from_millis(2), ..one_value };
+    let confirming = [Subject::Attribute, Subject::Unconfirmed];
     vec![
+        Service {
+            title: "Hosted: random arrivals, 4 instances lock 1,000 keys for 3 ms".into(),
+            panel: None,
+            subjects: [&confirming[..], &Subject::other_libraries(Setting::Tuned)].concat(),
+            loads: &[500, 1_000],
+            server: Kind::Hosted,
+            ..locks()
+        },
+        Service {
+            title: "Hosted: random arrivals, 4 instances update 1,000 values".into(),
+            subjects: vec![Subject::UpdateAttribute, Subject::IncrWait],
+            server: Kind::Hosted,
+            ..updates("", Traffic { keys: 1_000, ..one_value }, &[1_000, 3_000])
+        },
         Service {
             panel: Some("Updates of one value"),
             ..updates("one value", one_value, &[250, 500, 1_000, 2_000, 4_000])
         },
         locks(),
-        Service {
-            title: "Random arrivals with a replica: 4 instances lock 1,000 keys for 3 ms".into(),
-            panel: None,
-            subjects: vec![Subject::Attribute, Subject::Unconfirmed],
-            loads: &[500, 1_000],
-            server: Kind::Replicated,
-            ..locks()
-        },
-        Service {
-            title: "Random arrivals with a replica: 4 instances update 1,000 values".into(),
-            subjects: vec![Subject::UpdateAttribute, Subject::IncrWait],
-            server: Kind::Replicated,
-            ..updates("", Traffic { keys: 1_000, ..one_value }, &[1_000, 3_000])
-        },
         updates("1,000 values", Traffic { keys: 1_000, ..one_value }, &[3_000]),
         updates("one value with a body of 2 ms", slow_body, &[150]),
         updates("one value", Traffic { instances: 32, ..one_value }, &[800]),

@@ -98,8 +98,8 @@ impl Client for Once {
     async fn call(&self, key: &str, _: &mut Section) -> Result<()> {
         let number = self.1.as_ref().map_or(0, |count| count.fetch_add(1, Ordering::Relaxed));
         let once = self.0.once::<u64>(format!("{key}:{number}"));
-        // This implies `on_error`, which the revisions before 0.2.0 lack.
-        let once = once.keep(Duration::from_secs(24 * 60 * 60)).rerun_unknown(true);
+        // A server that can evict takes no record with an expiry.
+        let once = once.keep(tairlock::Expiry::LONGEST).on_error(tairlock::OnError::Retry);
         once.run(|_| async move { Ok(number) }).await.map(drop)
     }
 }
