@@ -31,7 +31,7 @@ impl Instance {
     pub async fn start(load: &Load, number: usize, link: Link) -> Self {
         let phase = random(|it| it.ms(0, 1));
         let runtime = if load.is_blocking { Runtime::Threads } else { Runtime::Ticking { phase } };
-        let host = Host::new(Setup::PLAIN, random(|it| it.next())).on(runtime);
+        let host = Host::new(Setup::URL_ALONE, random(|it| it.next())).on(runtime);
         let built = __simulated_client(Client::builder(), Arc::new(host), Arc::new(link.clone()));
         let (client, _) = built.expect("valid options");
         let role = load.roles[number];

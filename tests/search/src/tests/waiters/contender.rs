@@ -31,7 +31,7 @@ impl Contender {
     /// Returns a client of a quorum, or one with `fair(false)` if there is a single server.
     pub fn own(links: &[Link], wait: Duration) -> Self {
         let runtime = Runtime::Ticking { phase: random(|it| it.ms(0, 1)) };
-        let host = Arc::new(Host::new(Setup::PLAIN, random(|it| it.next())).on(runtime));
+        let host = Arc::new(Host::new(Setup::URL_ALONE, random(|it| it.next())).on(runtime));
         let member = |link: &Link| Arc::new(link.clone()) as Arc<dyn Backend>;
         let backend = match links {
             [link] => member(link),
