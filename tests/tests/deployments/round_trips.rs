@@ -11,6 +11,7 @@ use tairlock_tests::{
         ValueOptions,
     },
     real_time::wait_until,
+    server::Builder,
     test_server::Endpoint,
 };
 
@@ -135,6 +136,51 @@ fn replicas_of_a_primary_cost_no_round_trip() {
     let degrading = Confirm::degrading_after(1, Duration::from_secs(600));
     for confirm in [None, Some(Confirm::replicas(1)), Some(degrading)] {
         assert_counts(slice::from_ref(&proxy), &config(Endpoint::Url(proxy.url()), confirm), true);
+    }
+}
+
+/// A question that joins each pipeline costs no round trip, but can cost the server more than the lock.
+#[test]
+fn hosted_server_gets_only_the_commands_of_a_call() {
+    type Call = fn(&dyn TestClient, &str);
+    let calls: [(Call, &str, usize); 3] = [
+        (|client, key| hold(client, &lock(key)), "SET ROLE WAIT DELIFEQ EXISTS", 240),
+        (update, "EVALSHA EVALSHA ROLE WAIT", 180),
+        (
+            |client, key| {
+                let forever =
+                    OnceOptions { keep: tairlock::Expiry::LONGEST, ..OnceOptions::new(key) };
+                client.once(&forever, &mut |_| Ok(Vec::new())).expect("a run");
+            },
+            "EVALSHA SET ROLE WAIT EVALSHA ROLE WAIT EVALSHA ROLE WAIT DELIFEQ EXISTS",
+            900,
+        ),
+    ];
+    // With this much free memory, the question about eviction is rarely due.
+    let servers =
+        Replicated::start(|| Server::valkey9().managed().maxmemory("8gb"), 1).expect("servers");
+    let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
+    // Tokens contain the label, which is otherwise as long as the name of the machine.
+    let config = Config::patient(Builder::as_managed_user(&proxy.url()));
+    let config = Config { polls: true, label: Some("web-1:42"), ..config };
+    for driver in [&TokioDriver::default() as &dyn Driver, &BlockingDriver] {
+        let client = driver.connect(&config).expect("a client");
+        for (at, (call, expected, most_bytes)) in calls.into_iter().enumerate() {
+            let costs = (10..10 + CALLS).map(|nth| {
+                proxy.clear();
+                call(&*client, &format!("{}:{at}:{nth}", &driver.name()[..2]));
+                let sent = proxy.all_commands();
+                let names: Vec<_> =
+                    sent.iter().map(|it| String::from_utf8_lossy(&it.words[0])).collect();
+                (sent.iter().flat_map(|it| &it.words).map(Vec::len).sum::<usize>(), names.join(" "))
+            });
+            let (bytes, names) = costs.min().expect("a call");
+            assert!(
+                names == expected && bytes <= most_bytes,
+                "{}: {bytes} bytes in {names}",
+                driver.name()
+            );
+        }
     }
 }
 
