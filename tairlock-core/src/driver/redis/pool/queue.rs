@@ -41,15 +41,6 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    pub(super) fn of(op: &Op) -> Self {
-        match op {
-            Op::Confirmed(op) if matches!(op.op, Op::WaitReplicas { .. }) => Self::Duty(op.confirm),
-            Op::Confirmed(op) if op.patience.is_some() => Self::Patient(op.confirm, op.each),
-            Op::Confirmed(op) => Self::Confirmed(op.confirm, op.each),
-            _ => Self::Op,
-        }
-    }
-
     pub(super) const fn is_patient(self) -> bool {
         matches!(self, Self::Patient(..))
     }
@@ -58,7 +49,14 @@ impl Kind {
 impl Work {
     pub(super) fn kind(&self) -> Kind {
         match self {
-            Self::Op(op, _) => Kind::of(op),
+            Self::Op(Op::Confirmed(op), _) if matches!(op.op, Op::WaitReplicas { .. }) => {
+                Kind::Duty(op.confirm)
+            }
+            Self::Op(Op::Confirmed(op), _) if op.patience.is_some() => {
+                Kind::Patient(op.confirm, op.each)
+            }
+            Self::Op(Op::Confirmed(op), _) => Kind::Confirmed(op.confirm, op.each),
+            Self::Op(..) => Kind::Op,
             Self::Batch(_) => Kind::Batch,
         }
     }
