@@ -9,6 +9,20 @@ use super::{
     key_template::{Key, Part},
 };
 
+/// Returns the template with `{}` for each value, if it has text, and all of its values come from
+/// the arguments with these `names`, apart from `self`.
+pub(crate) fn key_pattern(key: &Key, names: &[Ident]) -> Option<String> {
+    let Key::Template(parts) = key else { return None };
+    let is_argument = |tokens: &TokenStream| {
+        names.iter().any(|name| name != "self" && mentions(tokens.clone(), name))
+    };
+    let each = parts.iter().map(|part| match part {
+        Part::Literal(text, _) => Some(text.as_str()),
+        Part::Value { tokens, .. } => is_argument(tokens).then_some("{}"),
+    });
+    each.collect::<Option<String>>().filter(|it| it.contains(char::is_alphanumeric))
+}
+
 /// Returns a reference to the key, in a function with arguments of these `names`.
 pub(crate) fn key_expression(private: &TokenStream, key: &Key, names: &[Ident]) -> TokenStream {
     let span = Span::mixed_site();
