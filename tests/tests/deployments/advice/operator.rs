@@ -166,8 +166,8 @@ pub(super) fn announce_addresses(site: &mut Site, remedy: &str) {
 
 /// Follows the section of the manual that the remedy names.
 pub(super) fn align_addresses(site: &mut Site, remedy: &str) {
-    let page = tairlock_tidy::files::root().join("docs/guide/failovers.md");
-    let page = fs::read_to_string(page).expect("the guide");
+    let page = tairlock_tidy::files::root().join("docs/reference/addresses.md");
+    let page = fs::read_to_string(page).expect("the page");
     let heading = remedy.split('"').nth(1).expect("a heading");
     let section = page.split("\n## ").find(|it| it.starts_with(heading)).expect(heading);
     assert_says(section, &["`replica-announce-ip`", "`monitor`", "`known-replica`"]);
