@@ -31,7 +31,9 @@ impl Client for Guards {
         match section.mode {
             Mode::Exclusive => hold!(client.lock(key).ttl(ttl).wait(WAIT).acquire(), section),
             Mode::Several => {
-                hold!(client.lock_all(several_keys(key)).ttl(ttl).wait(WAIT).acquire(), section)
+                // On the heap, or the task of every held lock would have room for it.
+                let all = client.lock_all(several_keys(key)).ttl(ttl).wait(WAIT);
+                Box::pin(async { hold!(all.acquire(), section) }).await
             }
             Mode::Read => hold!(client.rw_lock(key).ttl(ttl).wait(WAIT).read(), section),
             Mode::Paced => {
