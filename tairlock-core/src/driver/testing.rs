@@ -19,20 +19,26 @@ use crate::{
     op::{ConfirmedOp, Op, PubSubChannel, Response},
     proto::{ConfirmSequence, OnInvalidation, Replication, callers::QueueSupport},
     testing::{Delivery, TestServer},
-    time::virtual_clock::VirtualClock,
+    time::{Clock, virtual_clock::VirtualClock},
 };
 
-/// Returns the backend for `machine`.
+/// Returns the backend for the machine called `name`, which has this `clock`.
 #[must_use]
-pub fn backend(server: &Arc<TestServer>, machine: &str, commands: CommandSet) -> Arc<dyn Backend> {
-    let is_tair = commands == CommandSet::Tair;
+pub fn backend(
+    server: &Arc<TestServer>,
+    name: &str,
+    clock: Clock,
+    commands: CommandSet,
+) -> Arc<dyn Backend> {
+    let (machine, is_tair) = (name.into(), commands == CommandSet::Tair);
     let store = MemoryBackend::new(Arc::clone(server.store()));
-    Arc::new(TestBackend { server: Arc::clone(server), machine: machine.into(), store, is_tair })
+    Arc::new(TestBackend { server: Arc::clone(server), machine, clock, store, is_tair })
 }
 
 struct TestBackend {
     server: Arc<TestServer>,
     machine: Arc<str>,
+    clock: Clock,
     store: MemoryBackend,
     is_tair: bool,
 }
@@ -40,7 +46,8 @@ struct TestBackend {
 impl TestBackend {
     fn wrap(&self, connection: SharedConnection) -> SharedConnection {
         let (server, machine) = (Arc::clone(&self.server), Arc::clone(&self.machine));
-        Arc::new(TestConnection { server, machine, connection, is_tair: self.is_tair })
+        let (clock, is_tair) = (self.clock.clone(), self.is_tair);
+        Arc::new(TestConnection { server, machine, clock, connection, is_tair })
     }
 }
 
@@ -106,6 +113,7 @@ impl fmt::Debug for TestBackend {
 struct TestConnection {
     server: Arc<TestServer>,
     machine: Arc<str>,
+    clock: Clock,
     connection: SharedConnection,
     /// Whether values lack the mark of their last write, as TairStrings do.
     is_tair: bool,
@@ -149,6 +157,11 @@ impl Connection for TestConnection {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, BackendError>> {
         Box::pin(async move {
+            // The destructors of a call that the crash unwinds must release and record nothing.
+            if self.clock.has_crashed() {
+                let text = "the test has crashed this machine";
+                return Err(BackendError::new(BackendErrorKind::Config, text));
+            }
             if let Op::Confirmed(confirmed) = op
                 && self.server.is_replicated()
             {

@@ -62,11 +62,12 @@ impl DropCause {
 /// # Errors
 /// The reason of `end`. The caller drops the work, with the cause [`DropCause::LostLease`].
 pub fn poll_held<F: Future, E>(
-    _scope: HeldScope,
+    scope: HeldScope,
     end: impl FnOnce(&mut Context<'_>) -> Poll<E>,
     work: Pin<&mut F>,
     cx: &mut Context<'_>,
 ) -> Poll<Result<F::Output, E>> {
+    scope.stop_if_crashed(cx.waker());
     if let Poll::Ready(reason) = end(cx) {
         return Poll::Ready(Err(reason));
     }

@@ -3,13 +3,14 @@
 use std::{
     fmt::Debug,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, Waker},
 };
 
 use event_listener::EventListener;
 
 use super::{
     Sleep, Timestamp,
+    machine::Machine,
     participant::{self, Participant},
     virtual_clock::VirtualClock,
 };
@@ -22,7 +23,7 @@ pub struct Clock(Source);
 enum Source {
     #[default]
     System,
-    Test(Arc<VirtualClock>),
+    Test(Arc<VirtualClock>, Option<Arc<Machine>>),
     Simulated(Arc<dyn SimulatedClock>),
 }
 
@@ -55,7 +56,13 @@ impl Clock {
     /// Returns a clock that moves with `clock`.
     #[must_use]
     pub const fn of_test(clock: Arc<VirtualClock>) -> Self {
-        Self(Source::Test(clock))
+        Self(Source::Test(clock, None))
+    }
+
+    /// As [`Clock::of_test`], for a new machine called `name`, which the test can crash.
+    #[must_use]
+    pub fn of_machine(clock: Arc<VirtualClock>, name: &str) -> Self {
+        Self(Source::Test(clock, Some(Machine::new(name))))
     }
 
     /// Returns the clock of a simulated machine.
@@ -69,7 +76,7 @@ impl Clock {
     pub fn now(&self) -> Timestamp {
         match &self.0 {
             Source::System => super::now(),
-            Source::Test(clock) => clock.now(),
+            Source::Test(clock, _) => clock.now(),
             Source::Simulated(clock) => clock.now(),
         }
     }
@@ -79,7 +86,7 @@ impl Clock {
     pub fn grants(&self) -> &super::Grants {
         match &self.0 {
             Source::System => &super::grants::OF_PROCESS,
-            Source::Test(clock) => &clock.grants,
+            Source::Test(clock, _) => &clock.grants,
             Source::Simulated(clock) => clock.grants(),
         }
     }
@@ -89,7 +96,7 @@ impl Clock {
     pub fn unix_micros(&self) -> u64 {
         match &self.0 {
             Source::System => super::unix_micros(),
-            Source::Test(clock) => clock.unix_micros(),
+            Source::Test(clock, _) => clock.unix_micros(),
             Source::Simulated(clock) => clock.now().0 / 1_000,
         }
     }
@@ -104,7 +111,7 @@ impl Clock {
     pub fn random(&self) -> Option<u128> {
         match &self.0 {
             Source::System => None,
-            Source::Test(clock) => Some(clock.random()),
+            Source::Test(clock, _) => Some(clock.random()),
             Source::Simulated(clock) => Some(clock.random()),
         }
     }
@@ -117,7 +124,7 @@ impl Clock {
     ) -> T {
         match &self.0 {
             Source::System => system(at),
-            Source::Test(clock) => T::from(VirtualClock::sleep_until(clock, at)),
+            Source::Test(clock, _) => T::from(VirtualClock::sleep_until(clock, at)),
             Source::Simulated(clock) => T::from(clock.sleep_until(at)),
         }
     }
@@ -138,7 +145,7 @@ impl Clock {
     /// Blocks the thread until the notification, and not beyond `deadline`.
     pub fn wait(&self, notified: EventListener, deadline: Timestamp) {
         match self.of_test_kit() {
-            Some(clock) => participant::wait(clock, notified, deadline),
+            Some(clock) => participant::wait(clock, self.machine(), notified, deadline),
             None => super::wait(notified, deadline),
         }
     }
@@ -168,16 +175,41 @@ impl Clock {
         self.activity(false, |_| ())
     }
 
+    /// Crashes the machine of this clock.
+    pub(crate) fn crash(&self) {
+        self.machine().inspect(|machine| machine.crash());
+    }
+
+    /// Returns whether a test has crashed the machine of this clock.
+    pub(crate) fn has_crashed(&self) -> bool {
+        self.machine().is_some_and(|machine| machine.has_crashed())
+    }
+
+    /// Stops the caller if a test has crashed its machine. Otherwise a crash wakes `task`.
+    ///
+    /// # Panics
+    /// After the crash.
+    pub fn stop_if_crashed(&self, task: Option<&Waker>) {
+        self.machine().inspect(|machine| machine.stop_if_crashed(task));
+    }
+
+    const fn machine(&self) -> Option<&Arc<Machine>> {
+        match &self.0 {
+            Source::Test(_, machine) => machine.as_ref(),
+            Source::System | Source::Simulated(_) => None,
+        }
+    }
+
     const fn of_test_kit(&self) -> Option<&Arc<VirtualClock>> {
         match &self.0 {
-            Source::Test(clock) => Some(clock),
+            Source::Test(clock, _) => Some(clock),
             Source::System | Source::Simulated(_) => None,
         }
     }
 
     fn activity(&self, is_background: bool, begin: impl FnOnce(&Participant)) -> Activity {
         Activity(self.of_test_kit().map(|clock| {
-            let participant = Participant::new(Arc::clone(clock), is_background);
+            let participant = Participant::new(Arc::clone(clock), self.machine(), is_background);
             begin(&participant);
             participant
         }))

@@ -46,6 +46,15 @@ impl Clock {
         false
     }
 
+    /// Returns whether a test has crashed the machine of this clock.
+    #[expect(clippy::unused_self, reason = "the clock of a test has the same method")]
+    pub(crate) const fn has_crashed(&self) -> bool {
+        false
+    }
+
+    /// Stops the caller if a test has crashed its machine.
+    pub const fn stop_if_crashed(&self, _task: Option<&std::task::Waker>) {}
+
     /// Returns random bits for a run that replays; `None` if the operating system provides them.
     #[must_use]
     pub const fn random(&self) -> Option<u128> {

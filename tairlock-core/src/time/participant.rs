@@ -13,6 +13,7 @@ use event_listener::{Event, EventListener, Listener};
 
 use super::{
     Timestamp,
+    machine::Machine,
     virtual_clock::{ABANDONED, Running, STUCK_AFTER, VirtualClock},
 };
 use crate::sync::lock_ignoring_poison;
@@ -24,10 +25,15 @@ thread_local! {
 
 /// Blocks the thread until the notification, and not beyond `deadline` on `clock`. The calls that run on the thread rest
 /// meanwhile.
-pub(super) fn wait(clock: &Arc<VirtualClock>, notified: EventListener, deadline: Timestamp) {
+pub(super) fn wait(
+    clock: &Arc<VirtualClock>,
+    machine: Option<&Arc<Machine>>,
+    notified: EventListener,
+    deadline: Timestamp,
+) {
     let calls = BLOCKING_CALLS.with_borrow(Clone::clone);
     let is_background = calls.iter().any(|call| call.is_background);
-    let waiting = Participant::new(Arc::clone(clock), is_background);
+    let waiting = Participant::new(Arc::clone(clock), machine, is_background);
     // At every moment, either the calls run or the wait does.
     waiting.run();
     calls.iter().for_each(|call| drop(call.set_resting()));
@@ -37,7 +43,7 @@ pub(super) fn wait(clock: &Arc<VirtualClock>, notified: EventListener, deadline:
 
 /// A call or task of a client of the clock. Dropped, it runs no more.
 #[derive(Debug)]
-pub(super) struct Participant(Arc<Shared>);
+pub(super) struct Participant(Arc<Shared>, Option<Arc<Machine>>);
 
 struct Shared {
     clock: Arc<VirtualClock>,
@@ -59,9 +65,16 @@ struct Task {
 
 impl Participant {
     /// Creates a call or task that rests.
-    pub(super) fn new(clock: Arc<VirtualClock>, is_background: bool) -> Self {
+    pub(super) fn new(
+        clock: Arc<VirtualClock>,
+        machine: Option<&Arc<Machine>>,
+        is_background: bool,
+    ) -> Self {
         let id = clock.next_id();
-        Self(Arc::new(Shared { clock, id, is_background, task: Mutex::default() }))
+        Self(
+            Arc::new(Shared { clock, id, is_background, task: Mutex::default() }),
+            machine.cloned(),
+        )
     }
 
     /// Marks that it runs.
@@ -81,6 +94,7 @@ impl Participant {
         cx: &mut Context<'_>,
         poll: impl FnOnce(&mut Context<'_>) -> Poll<T>,
     ) -> Poll<T> {
+        self.stop_if_crashed(None);
         self.run();
         let waker = cx.waker().clone();
         let previous = {
@@ -101,7 +115,19 @@ impl Participant {
         };
         drop(previous);
         self.0.clock.notify();
+        if polled.is_pending() {
+            self.stop_if_crashed(Some(cx.waker()));
+        }
         polled
+    }
+
+    fn stop_if_crashed(&self, task: Option<&Waker>) {
+        let Some(machine) = &self.1 else { return };
+        // A lease outlives the call that has watched it, and the clock must not wait for its poll.
+        if machine.has_crashed() {
+            self.rest();
+        }
+        machine.stop_if_crashed(task);
     }
 
     /// Runs it on this thread. It rests during [`VirtualClock::wait`].

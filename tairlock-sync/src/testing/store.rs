@@ -94,7 +94,7 @@ impl TestStore {
         self.machine(OWN_MACHINE)
     }
 
-    /// Returns the client of `machine`. The same name is the same client.
+    /// Returns the client of `machine`. The same name is the same client, until a [crash](Self::crash).
     ///
     /// # Panics
     /// If the name cannot be a [label](crate::ClientBuilder::label).
@@ -128,11 +128,12 @@ impl TestStore {
             return client.clone();
         }
         let mut builder = options(Client::builder().label(machine));
-        builder.config.clock = Clock::of_test(Arc::clone(self.server.virtual_clock()));
+        let clock = Clock::of_machine(Arc::clone(self.server.virtual_clock()), machine);
+        builder.config.clock = clock.clone();
         let commands = builder.config.command_set;
         let built = builder
             .with_target({
-                let backend = backend(&self.server, machine, commands);
+                let backend = backend(&self.server, machine, clock, commands);
                 Box::new(|_| Ok(backend))
             })
             .client();
@@ -217,6 +218,39 @@ impl TestStore {
             panic!("no machine of this store holds {key:?}");
         }
         self.server.take_away(&key, reason);
+    }
+
+    /// Crashes `machine`. Its calls stop where they are, it releases and records nothing more, and
+    /// its locks expire on the store's clock. From now on, the name is that of a new client.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// # fn main() -> Result<(), tairlock_sync::Error> {
+    /// let store = tairlock_sync::testing::TestStore::new();
+    /// let guard = store.machine("a").lock("import").ttl(Duration::from_secs(5)).acquire()?;
+    /// store.crash("a");
+    /// drop(guard);
+    /// store.assert_held_by("import", "a");
+    /// store.advance(Duration::from_secs(6));
+    /// store.assert_released("import");
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// A call stops by a panic, so make it in a task or thread of its own. An async body under a lock
+    /// or a run stops at once, and so does a future under [`with_default`](super::with_default).
+    /// Other code, and all blocking code, goes on until it next waits for this crate or its body ends.
+    ///
+    /// # Panics
+    /// If the store has no such machine. A body under one of the machine's own locks or runs stops
+    /// in this call.
+    #[track_caller]
+    pub fn crash(&self, machine: &str) {
+        let client = lock_ignoring_poison(&self.machines).remove(machine);
+        let Some(client) = client else {
+            panic!("the store has no machine {machine:?} to crash; that of `client` is \"test\"")
+        };
+        client.inner().crash();
     }
 
     /// Lets `fault` happen to the next command that it fits.

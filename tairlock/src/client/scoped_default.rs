@@ -165,6 +165,7 @@ impl<F: Future> Future for WithDefault<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
+        this.scope.client.inner().state.clock.stop_if_crashed(Some(cx.waker()));
         this.of_runtime.get_or_insert_with(|| RuntimeScope::enter(this.scope));
         let _of_thread = ThreadScope::enter(this.scope);
         let polled = this.future.poll(cx);

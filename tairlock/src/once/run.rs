@@ -122,7 +122,8 @@ struct Running<'a, 'c, T, F: Future> {
 
 impl<T, F: Future> Running<'_, '_, T, F> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<F::Output> {
-        let _scope = enter([self.run.guard().held()]);
+        let scope = enter([self.run.guard().held()]);
+        scope.stop_if_crashed(cx.waker());
         self.work.as_mut().poll(cx)
     }
 }

@@ -75,7 +75,7 @@ impl<G: DriverGuard> BegunRun<G> {
         match lease.with_effects(|effects| effects.phase) {
             Phase::Waiting => _ = self.conclude(None),
             // A second panic, as in a codec, would abort the process.
-            Phase::Releasing if !std::thread::panicking() => {
+            Phase::Releasing if !std::thread::panicking() && !lease.clock().has_crashed() => {
                 lease.with_effects(|effects| effects.phase = Phase::Cancelled);
                 return true;
             }

@@ -275,7 +275,7 @@ impl fmt::Debug for VirtualClock {
 }
 
 /// Returns whether this is a thread of a client, and not one of the test.
-fn is_background_thread() -> bool {
+pub(super) fn is_background_thread() -> bool {
     std::thread::current().name().is_some_and(|name| name.starts_with(BACKGROUND))
 }
 

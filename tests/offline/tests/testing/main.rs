@@ -3,6 +3,7 @@
 mod blocking;
 mod client_ttl;
 mod clock;
+mod crash;
 mod default_client;
 mod durations;
 mod faults;

@@ -151,7 +151,7 @@ async fn crashed_holder_blocks_for_longer_once_it_has_renewed() {
         let store = replicated();
         let _guard = call!(store.machine("crashed").lock("k").acquire()).unwrap();
         call!(store.advance(work));
-        store.inject(Fault::outage().from_machine("crashed"));
+        store.crash("crashed");
         let lock = store.client().lock("k");
         call!(store.advance(end - work - secs(1) / 100));
         assert!(call!(lock.try_acquire()).unwrap().is_none(), "{work:?}");
