@@ -20,14 +20,16 @@ use servers::{Servers, Shape};
 use table::Trouble;
 use tairlock_tests::{Server, server::Builder, targets::tair};
 
-/// The deployments, each with its `TAIRLOCK_CONFIRM`: the defaults, and two stated forms.
-const SETTINGS: [(Shape, Option<&str>); 6] = [
+/// The deployments, each with its `TAIRLOCK_CONFIRM`: the defaults, and each stated form.
+const SETTINGS: [(Shape, Option<&str>); 8] = [
     (Shape::Endpoint, None),
     (Shape::Sentinels, None),
     (Shape::Cluster, None),
     (Shape::Quorum, None),
     (Shape::Endpoint, Some("1")),
     (Shape::Endpoint, Some("degrading:1:60s")),
+    (Shape::Sentinels, Some("connected-of:2")),
+    (Shape::Cluster, Some("degrading:1")),
 ];
 
 const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/reliability.md");

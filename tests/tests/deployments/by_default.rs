@@ -10,7 +10,7 @@ use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     deployment::{Replicated, Sentinels, await_acks},
     driver::{BlockingDriver, Config, Driver, LockOptions, OnceOptions, TestClient, ValueOptions},
-    proxy::{Command, Profile},
+    proxy::{Command, Fault, Profile},
     real_time::wait_until,
     server::Twemproxy,
     test_server::Endpoint,
@@ -145,17 +145,46 @@ fn replica_that_attaches_to_an_idle_client_is_awaited(driver: &dyn Driver) {
     }
 }
 
+fn back_up(primary: &Server) {
+    let mut backup = primary.cli();
+    backup.send_packed_command(&redis::cmd("SYNC").get_packed_command()).expect("SYNC");
+    wait_until("a backlog", || send::<String>(primary, "INFO").contains("repl_backlog_active:1"));
+    drop(backup);
+    await_no_replica(primary);
+}
+
+#[test]
+fn acquire_after_a_backup_leaves_no_key_whichever_replies_are_lost() {
+    let play = |lost: Option<&str>| {
+        let primary = Server::valkey9().start().expect("a server");
+        let proxy = Proxy::start(primary.addr()).expect("a proxy");
+        let client = client(&BlockingDriver, proxy.url());
+        grant(&*client, "before");
+        back_up(&primary);
+        stay_idle();
+        proxy.clear();
+        lost.inspect(|it| proxy.always(it, Fault::SwallowAndCut));
+        let acquired = client.acquire(&LockOptions::new("k").ttl(600_000));
+        let sent = proxy.texts();
+        lost.inspect(|it| proxy.allow(it));
+        drop(acquired);
+        wait_until("the release", || !send::<bool>(&primary, "EXISTS k"));
+        sent
+    };
+    let sent = play(None);
+    assert!(sent.len() > 2, "{sent:?}");
+    for command in sent {
+        play(Some(&command.split(' ').take(2).collect::<Vec<_>>().join(" ")));
+    }
+}
+
 #[test]
 fn backup_fails_no_call_and_costs_no_connection() {
     let primary = Server::valkey9().start().expect("a server");
     let proxy = Proxy::start(primary.addr()).expect("a proxy");
     let client = client(&BlockingDriver, proxy.url());
     grant(&*client, "k");
-    let mut backup = primary.cli();
-    backup.send_packed_command(&redis::cmd("SYNC").get_packed_command()).expect("SYNC");
-    wait_until("a backlog", || send::<String>(&primary, "INFO").contains("repl_backlog_active:1"));
-    drop(backup);
-    await_no_replica(&primary);
+    back_up(&primary);
     for fence in [1, 2] {
         stay_idle();
         client.fenced_set(b"f", b"", fence).expect("a write that cannot be repeated");

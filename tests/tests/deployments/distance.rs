@@ -47,12 +47,12 @@ fn keys(server: &Server) -> usize {
 }
 
 /// Lets `callers` ask at once for a free lock each, within the default wait. Each finds its own lock busy, and releases it.
-fn crowd(client: &dyn TestClient, name: &str, callers: usize, confirm: Confirm) {
+fn crowd(client: &dyn TestClient, name: &str, callers: usize, confirm: Option<Confirm>) {
     let (start, wait, ttl) = (Barrier::new(callers), 3_000, 10_000);
     let call = |caller| {
         let options = LockOptions::new(format!("{name}:{caller}")).ttl(ttl).wait(wait);
         start.wait();
-        let guard = client.acquire(&options.clone().confirm(confirm))?;
+        let guard = client.acquire(&LockOptions { confirm, ..options.clone() })?;
         assert!(!matches!(client.try_acquire(&options), Ok(Some(_))), "granted twice");
         assert!(guard.lease().is_held());
         guard.release()
@@ -65,7 +65,7 @@ fn crowd(client: &dyn TestClient, name: &str, callers: usize, confirm: Confirm) 
     assert!(failed.is_empty(), "{name}: {} of {callers}, such as {:?}", failed.len(), failed[0]);
 }
 
-fn crowd_at_each_distance(client: &dyn TestClient, proxies: &[Proxy], confirm: Confirm) {
+fn crowd_at_each_distance(client: &dyn TestClient, proxies: &[Proxy], confirm: Option<Confirm>) {
     for round_trip in ROUND_TRIPS {
         proxies.iter().for_each(|proxy| proxy.delay(round_trip));
         crowd(client, &format!("{round_trip:?}"), 128, confirm);
@@ -78,19 +78,19 @@ fn crowd_is_served_by_a_quorum(driver: &dyn Driver) {
     let limit = Some(Duration::from_secs(3));
     let config = Config { response: limit, connect: limit, ..Config::at(at) };
     let client = driver.connect(&config).expect("a client");
-    crowd_at_each_distance(&*client, &proxies, Confirm::none());
+    crowd_at_each_distance(&*client, &proxies, None);
 }
 
 fn crowd_is_served_by_a_cluster(driver: &dyn Driver) {
     let cluster = Cluster::proxied(Server::redis7).expect("a cluster");
     let client = client(driver, Endpoint::Cluster(cluster.urls()));
-    crowd_at_each_distance(&*client, cluster.proxies(), Confirm::none());
+    crowd_at_each_distance(&*client, cluster.proxies(), None);
 }
 
 fn crowd_is_confirmed_by_shared_waits(driver: &dyn Driver) {
     let (_deployment, proxy) = replicated();
     let client = client(driver, Endpoint::Url(proxy.url()));
-    let confirm = Confirm::replicas(1).timeout(Duration::from_secs(1));
+    let confirm = Some(Confirm::replicas(1).timeout(Duration::from_secs(1)));
     proxy.delay(ROUND_TRIPS[0]);
     crowd(&*client, "many", 500, confirm);
     assert!(proxy.count("WAIT 1") < 500, "no two grants have shared a wait");
@@ -153,7 +153,7 @@ fn silent_connections_cost_one_timeout(driver: &dyn Driver) {
     let proxy = Proxy::start(server.addr()).expect("a proxy");
     let client = client(driver, Endpoint::Url(proxy.url()));
     proxy.delay(ROUND_TRIPS[0]);
-    crowd(&*client, "before", 32, Confirm::none());
+    crowd(&*client, "before", 32, None);
     proxy.silence("");
     assert!(client.inspect(b"k").is_err());
     client.inspect(b"k").expect("a new connection");

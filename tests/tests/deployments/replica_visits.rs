@@ -266,6 +266,7 @@ fn replica_has_no_link_if_it_is_refused_but_not_while_it_awaits_or_loads_a_copy(
     for report in reports(&config) {
         assert_eq!(about(&report, copying), [], "{report}");
         assert_eq!(severities(&report, "no link"), [], "{report}");
+        assert!(report.is_sound(), "{report}");
     }
 
     send::<()>(refused, "CONFIG SET masterauth former");

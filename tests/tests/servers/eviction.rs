@@ -153,22 +153,30 @@ fn what_exists_is_still_replayed_written_and_renewed(driver: &dyn Driver) {
 
 fn evicted_lock_gets_no_second_holder(driver: &dyn Driver) {
     let server = server("volatile-lru");
-    let unconfirmed = Config { confirm: Some(Confirm::none()), ..Config::patient(server.url()) };
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    let unconfirmed = Config { confirm: Some(Confirm::none()), ..Config::patient(proxy.url()) };
     let stated = Config { command_set: CommandSet::Redis, ..unconfirmed.clone() };
-    let rivals = [Config::patient(server.url()), unconfirmed, stated];
+    let rivals = [Config::patient(proxy.url()), unconfirmed, stated];
     let rivals = rivals.map(|it| driver.connect(&it).expect("a client"));
     let holder = patient_client_at(driver, server.url());
     let _guard = take(&*holder, &lock("k"));
     server.evict_all();
-    for client in rivals {
-        assert_refused(client.acquire(&lock("k")).map(drop), "holder");
-        assert_refused(client.acquire(&lock("f").fenced()).map(drop), "holder");
-        assert_refused(client.acquire_all(&[lock("a"), lock("b")]).map(drop), "holder");
-        for (key, part) in [("r", Part::Read), ("w", Part::Write), ("s", PERMIT)] {
-            assert_refused(client.acquire(&lock(key).part(part)).map(drop), "holder");
+    let parts = [("r", Part::Read), ("w", Part::Write), ("s", PERMIT)];
+    let parts = parts.map(|(key, part)| vec![lock(key).part(part)]);
+    let plain = [vec![lock("k")], vec![lock("f").fenced()], vec![lock("a"), lock("b")]];
+    for (client, loses_reply) in rivals.iter().flat_map(|it| [(it, false), (it, true)]) {
+        for locks in plain.iter().chain(&parts) {
+            let key = str::from_utf8(&locks[0].key).expect("text");
+            if loses_reply {
+                proxy.once("", Fault::SwallowAndCut);
+            }
+            let acquired = match &locks[..] {
+                [one] => client.acquire(one).map(drop),
+                all => client.acquire_all(all).map(drop),
+            };
+            assert_refused(acquired, "holder");
+            wait_until("the releases", || !exists(&server, key) && !exists(&server, "b"));
         }
-        let keys = ["k", "f", "a", "b", "r", "w", "s"];
-        wait_until("the releases", || !keys.iter().any(|key| exists(&server, key)));
     }
 }
 

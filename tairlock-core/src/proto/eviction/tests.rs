@@ -144,7 +144,7 @@ fn server_is_asked_again_only_if_it_may_answer() {
 }
 
 /// A cache fills the server at random speeds, and a rival asks for a held lock at random times,
-/// with replies that take any time.
+/// with replies that take any time. A restart or a failover may reset the count of evictions.
 #[test]
 fn no_history_grants_a_lock_whose_evicted_holder_may_still_work() {
     let mut grants = 0;
@@ -166,7 +166,8 @@ fn no_history_grants_a_lock_whose_evicted_holder_may_still_work() {
             let speed = if below(8) == 0 { below(FASTEST_FILL * 1_000) } else { 0 };
             used += speed * (replied - now);
             if used > limit {
-                (used, evicted, evicted_at) = (below(limit), evicted + 1, Some(replied));
+                let count = if evicted > 1 && below(3) == 0 { 1 } else { evicted + 1 };
+                (used, evicted, evicted_at) = (below(limit), count, Some(replied));
             }
             now = replied;
             if eviction.is_due(at(sent), true) || eviction.is_outdated(at(now)) {
@@ -174,6 +175,12 @@ fn no_history_grants_a_lock_whose_evicted_holder_may_still_work() {
             }
             let is_granted = eviction.check(Missing::Lock(TEN), at(now)).is_ok();
             assert_eq!(is_granted, evicted_at.is_none_or(|it| now - it >= 10_000), "seed {seed}");
+            for (expiry, doubt) in
+                [(Expiry::After(TEN), 10_000), (Expiry::Keep, 60_000), (Expiry::Persist, 0)]
+            {
+                let may_create = eviction.check(Missing::Value(expiry), at(now)).is_ok();
+                assert_eq!(may_create, evicted_at.is_none_or(|it| now - it >= doubt), "{seed}");
+            }
             grants += u32::from(is_granted);
         }
     }

@@ -68,9 +68,9 @@ async fn update_and_lock_below_it_run_once() {
         *balance += id;
         Ok(*balance)
     }
-    #[run_once(key = "once:report", keep = "24h", on_error = retry, codec = text, using = client(), on_cancel = drop)]
+    #[run_once(key = "once:report", keep = "24h", on_error = retry, codec = text, using = client())]
     #[distributed_lock(key = "once:printer", using = client())]
-    async fn report(text: &str) -> LockResult<String> {
+    async fn report(text: &'static str) -> LockResult<String> {
         Ok(text.to_owned())
     }
     for (id, balance) in [(1, 1), (2, 3), (1, 1), (4, 7)] {
@@ -81,8 +81,8 @@ async fn update_and_lock_below_it_run_once() {
 
 #[tokio::test]
 async fn nested_call_and_bad_options_fail_at_once() {
-    #[run_once(key = key, keep = keep, on_error = retry, wait = "1h", using = client(), on_cancel = drop)]
-    async fn nested(key: &str, keep: Duration) -> LockResult {
+    #[run_once(key = key, keep = keep, on_error = retry, wait = "1h", using = client())]
+    async fn nested(key: &'static str, keep: Duration) -> LockResult {
         client().job(key).run(|_| async { unreachable!("its lock is held") }).await
     }
     let hour = Duration::from_secs(3_600);

@@ -217,17 +217,16 @@ async fn confirmed_run_is_not_repeated_after_a_failover() {
         keep = "24h",
         on_error = retry,
         confirm = Confirm::replicas(1),
-        using = store.client(),
-        on_cancel = drop
+        using = store.client()
     )]
-    async fn pay(store: &TestStore, replicas_at_end: u32) -> Outcome {
+    async fn pay(store: TestStore, replicas_at_end: u32) -> Outcome {
         store.set_replicas(replicas_at_end);
         Ok(7)
     }
     for replicas_at_end in [1, 0] {
         let store = TestStore::new();
         store.replicate();
-        assert_eq!(store.run(pay(&store, replicas_at_end)).await.unwrap(), 7);
+        assert_eq!(store.run(pay(store.clone(), replicas_at_end)).await.unwrap(), 7);
         store.fail_over();
         store.advance(secs(11)).await;
         assert_eq!(next_caller(&store).await.unwrap(), 7);
@@ -255,14 +254,14 @@ async fn begun_that_no_replica_has_is_undone_and_runs_no_body() {
 
 #[tokio::test]
 async fn run_beyond_max_hold_is_unknown_until_it_ends() {
-    #[run_once(key = "k", keep = "24h", on_error = retry, max_hold = "1m", using = store.client(), on_cancel = drop)]
-    async fn slow(store: &TestStore) -> Outcome {
+    #[run_once(key = "k", keep = "24h", on_error = retry, max_hold = "1m", using = store.client())]
+    async fn slow(store: TestStore) -> Outcome {
         store.advance(secs(61)).await;
         let status = store.machine("b").once::<u32>("k").status().await?;
         assert!(matches!(status, OnceStatus::Unknown { .. }), "{status:?}");
         Ok(7)
     }
     let store = TestStore::new();
-    assert_eq!(slow(&store).await.unwrap(), 7);
+    assert_eq!(slow(store.clone()).await.unwrap(), 7);
     assert_eq!(next_caller(&store).await.unwrap(), 7);
 }

@@ -91,93 +91,89 @@ async fn failed_call_is_unknown_only_after_a_commit_that_is_not_cleared() {
 
 #[tokio::test]
 async fn own_error_after_a_commit_is_unknown() {
-    #[run_once(key = "k", keep = "24h", on_error = retry, using = client, on_cancel = drop)]
-    async fn redeem(client: &Client) -> Outcome {
-        debit(client).await?;
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
+    async fn redeem(client: Client) -> Outcome {
+        debit(&client).await?;
         Err(DECLINED)
     }
     let client = TestStore::new().client();
     let log = Log::start();
-    assert!(matches!(redeem(&client).await, Err(Error::NoDefaultClient)));
+    assert!(matches!(redeem(client.clone()).await, Err(Error::NoDefaultClient)));
     log.assert(&["a write of a value has committed; if the body may repeat it, call `clear_unk"]);
-    assert_unknown(redeem(&client).await);
+    assert_unknown(redeem(client.clone()).await);
     assert_eq!(client.versioned::<i64>("balance").read().await.unwrap().unwrap().value, -30);
 }
 
 #[test]
-fn every_kind_of_blocking_write_marks_the_run() {
+fn any_sequence_of_calls_is_unknown_only_with_a_commit_that_is_not_cleared() {
     use tairlock_sync::{Client, Values, testing::TestStore};
 
     fn add(number: &mut u32) -> Outcome<()> {
         *number += 1;
         Ok(())
     }
-    type Write = fn(&Client) -> Outcome<()>;
-    let writes: [(Write, bool); 9] = [
-        (|it| it.versioned("a").update(add), true),
-        (|it| it.versioned("a").overwrite(&2).map(drop), true),
-        (|it| it.versioned("b").create(&2).map(drop), true),
-        (|it| Values::new(it.versioned("a")).update(add), true),
-        (|it| it.fenced("c").set(&2, 1).map(drop), true),
+    /// Meets a conflict, and then finds nothing to do.
+    fn give_way(store: &TestStore) -> impl FnMut(&mut u32) -> Outcome<()> {
+        let mut is_first = true;
+        store.inject(Fault::conflict().on("a"));
+        move |number| if std::mem::take(&mut is_first) { add(number) } else { Ok(()) }
+    }
+    type Call = fn(&Client, &TestStore, &str) -> Outcome<()>;
+    // Each has what it makes of the mark; `None` leaves it.
+    let calls: [(Call, Option<bool>); 14] = [
+        (|it, _, _| it.versioned("a").update(add), Some(true)),
+        (|it, _, _| it.versioned("a").overwrite(&2).map(drop), Some(true)),
+        (|it, _, new| it.versioned(new).create(&2).map(drop), Some(true)),
+        (|it, _, _| Values::new(it.versioned("a")).update(add), Some(true)),
+        (|it, _, new| it.fenced(new).set(&2, 1).map(drop), Some(true)),
         // The commit of an inner run counts too, because a retry may give that run another key.
-        (|it| it.job("inner").run(|_| it.versioned("a").update(add)), true),
-        (|it| it.versioned::<u32>("a").read().map(drop), false),
-        (|it| it.versioned::<u32>("a").update(|_| Ok(())), false),
-        (|it| it.job("inner").run(|_| Ok(())), false),
+        (|it, _, new| it.job(new).run(|_| it.versioned("a").update(add)), Some(true)),
+        (|it, _, _| it.versioned::<u32>("a").read().map(drop), None),
+        (|it, _, _| it.versioned::<u32>("a").update(|_| Ok(())), None),
+        (|it, _, _| it.versioned("a").create(&2).map(drop), None),
+        (|it, store, _| it.versioned("a").update(give_way(store)), None),
+        (|it, store, _| Values::new(it.versioned("a")).update(give_way(store)), None),
+        (|it, _, new| it.job(new).run(|_| Ok(())), None),
+        (|it, _, _| it.lock_all(["busy"]).try_acquire().map(drop), None),
+        (|_, _, _| Ok(()), Some(false)),
     ];
-    for (row, (write, commits)) in writes.into_iter().enumerate() {
-        let client = TestStore::new().client();
+    let pairs = (0..14).flat_map(|first| (0..14).map(move |second| vec![first, second]));
+    for steps in pairs.chain((0..14).map(|last| vec![0, 13, last])) {
+        let store = TestStore::new();
+        let (client, _busy, mut is_unknown) = (store.client(), store.hold("busy"), false);
         client.versioned("a").create(&1).unwrap();
         let once = client.job::<u32>("k");
-        let failed = once.run(|attempt| {
-            write(&client).unwrap();
-            assert_eq!(attempt.is_unknown(), commits, "row {row}");
-            Err(DECLINED)
-        });
-        failed.unwrap_err();
-        let next = once.run(|_| Ok(7));
-        if commits { assert_unknown(next) } else { assert_eq!(next.unwrap(), 7) }
-    }
-}
-
-#[tokio::test]
-async fn body_clears_only_the_commits_that_it_has_made_so_far() {
-    for commits_again in [false, true] {
-        let store = TestStore::new();
-        let client = &store.client();
-        let _busy = store.hold("busy");
-        let once = client.job::<u32>("k");
-        let failed = once.run(|attempt| async move {
-            debit(client).await?;
-            // None of these is a failure of the library.
-            assert!(client.lock("busy").try_acquire().await?.is_none());
-            assert!(client.lock_all(["busy"]).try_acquire().await?.is_none());
-            attempt.clear_unknown();
-            if commits_again {
-                debit(client).await?;
+        let body = |attempt: tairlock::OnceAttempt| {
+            for (at, (call, mark)) in steps.iter().map(|it| calls[*it]).enumerate() {
+                call(&client, &store, &format!("new:{at}")).unwrap();
+                if mark == Some(false) {
+                    attempt.clear_unknown();
+                }
+                is_unknown = mark.unwrap_or(is_unknown);
+                assert_eq!(attempt.is_unknown(), is_unknown, "{steps:?}");
             }
-            client.versioned::<i64>("balance").max_attempts(1).update(|_| Err(DECLINED)).await
-        });
-        assert!(matches!(failed.await, Err(Error::NoDefaultClient)));
-        let next = next_caller(&store).await;
-        if commits_again { assert_unknown(next) } else { assert_eq!(next.unwrap(), 99) }
+            Err(DECLINED)
+        };
+        store.run(|| once.run(body)).unwrap_err();
+        let next = once.run(|_| Ok(7));
+        if is_unknown { assert_unknown(next) } else { assert_eq!(next.unwrap(), 7) }
     }
 }
 
 #[tokio::test]
 async fn exhausted_update_is_unknown_if_its_body_may_not_be_repeated() {
-    #[run_once(key = "k", keep = "24h", on_error = retry, using = client, on_cancel = drop)]
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
     #[optimistic_retry(key = "a", default = 0, max_attempts = attempts, using = client)]
-    async fn one(#[value] a: &mut u32, client: &Client, attempts: u32) -> Outcome {
+    async fn one(#[value] a: &mut u32, client: Client, attempts: u32) -> Outcome {
         *a += 1;
         Ok(*a)
     }
-    #[run_once(key = "k", keep = "24h", on_error = retry, using = client, on_cancel = drop)]
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
     #[optimistic_retry(keys = ["a", "b"], default = 0, max_attempts = attempts, using = client)]
     async fn two(
         #[value] a: &mut u32,
         #[value] b: &mut u32,
-        client: &Client,
+        client: Client,
         attempts: u32,
     ) -> Outcome {
         *a += 1;
@@ -187,8 +183,8 @@ async fn exhausted_update_is_unknown_if_its_body_may_not_be_repeated() {
         let store = TestStore::new();
         store.inject(Fault::conflict().on("a").always());
         let failed = match values {
-            1 => store.run(one(&store.client(), attempts)).await,
-            _ => store.run(two(&store.client(), attempts)).await,
+            1 => store.run(one(store.client(), attempts)).await,
+            _ => store.run(two(store.client(), attempts)).await,
         };
         assert!(matches!(failed, Err(Error::Exhausted { .. })), "{failed:?}");
         match attempts {
@@ -218,35 +214,35 @@ async fn body_withdraws_its_own_mark_but_not_that_of_an_earlier_run() {
 
 #[tokio::test]
 async fn skipped_body_is_not_stored_but_its_callers_success_is() {
-    #[run_once(key = "settle:{day}", keep = "24h", on_error = retry, using = client, on_cancel = drop)]
+    #[run_once(key = "settle:{day}", keep = "24h", on_error = retry, using = client)]
     #[distributed_lock(key = "busy", on_busy = skip, using = client)]
-    async fn settle(client: &Client, day: u32, runs: &Runs) -> Outcome<Option<u32>> {
+    async fn settle(client: Client, day: u32, runs: Runs) -> Outcome<Option<u32>> {
         Ok(Some(runs.add()))
     }
     #[distributed_lock(key = "busy", on_busy = skip, using = client, or_else = |error| panic!("{error}"))]
     async fn refresh(client: &Client) {}
-    #[distributed_lock(key = "outer:{id}", using = client, on_cancel = drop)]
+    #[distributed_lock(key = "outer:{id}", using = client)]
     #[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
-    async fn pay(client: &Client, id: u32, runs: &Runs) -> Outcome {
-        assert_eq!(settle(client, 2, runs).await?, None);
-        refresh(client).await;
+    async fn pay(client: Client, id: u32, runs: Runs) -> Outcome {
+        assert_eq!(settle(client.clone(), 2, runs).await?, None);
+        refresh(&client).await;
         Ok(7)
     }
     let (store, runs) = (TestStore::new(), Runs::default());
     let (client, busy) = (store.client(), store.hold("busy"));
-    assert_eq!(pay(&client, 1, &runs).await.unwrap(), 7);
+    assert_eq!(pay(client.clone(), 1, runs.clone()).await.unwrap(), 7);
     drop(busy);
     assert_eq!(next_caller(&store).await.unwrap(), 7);
     for _ in 0..2 {
-        assert_eq!(settle(&client, 2, &runs).await.unwrap(), Some(1));
+        assert_eq!(settle(client.clone(), 2, runs.clone()).await.unwrap(), Some(1));
     }
 }
 
 #[tokio::test]
 async fn result_of_or_else_is_not_stored() {
-    #[run_once(key = "k", keep = "24h", on_error = retry, using = store.client(), on_cancel = drop)]
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = store.client())]
     #[optimistic_retry(key = "missing", or_else = |_| Ok(0), using = store.client())]
-    async fn not_found(#[value] value: &mut u32, store: &TestStore) -> Outcome {
+    async fn not_found(#[value] value: &mut u32, store: TestStore) -> Outcome {
         Ok(*value)
     }
     #[run_once(
@@ -254,17 +250,16 @@ async fn result_of_or_else_is_not_stored() {
         keep = "24h",
         on_error = retry,
         or_else = |_| Err(503),
-        using = store.client(),
-        on_cancel = drop
+        using = store.client()
     )]
     #[distributed_lock(key = "inner", or_else = |_| Ok(0), using = store.client())]
-    async fn killed(store: &TestStore) -> Result<u32, u16> {
+    async fn killed(store: TestStore) -> Result<u32, u16> {
         store.lose("inner", LossReason::Expired);
         std::future::pending().await
     }
     let store = TestStore::new();
-    assert_eq!(not_found(&store).await.unwrap(), 0);
-    assert_eq!([killed(&store).await, killed(&store).await], [Ok(0), Err(503)]);
+    assert_eq!(not_found(store.clone()).await.unwrap(), 0);
+    assert_eq!([killed(store.clone()).await, killed(store.clone()).await], [Ok(0), Err(503)]);
     assert_unknown(next_caller(&store).await);
 }
 
@@ -298,17 +293,16 @@ async fn unknown_outcome_and_other_work_are_not_skipped() {
         on_error = retry,
         on_busy = skip,
         fingerprint = "{cents}",
-        using = client,
-        on_cancel = drop
+        using = client
     )]
-    async fn pay(client: &Client, cents: u32) -> Outcome<Option<u32>> {
+    async fn pay(client: Client, cents: u32) -> Outcome<Option<u32>> {
         Ok(Some(cents))
     }
     let store = TestStore::new();
     let client = store.client();
     let once = client.job("k").fingerprint("30");
     interrupt(&once).await;
-    assert_unknown(pay(&client, 30).await);
+    assert_unknown(pay(client.clone(), 30).await);
     assert_unknown(once.try_run(|_| async { Ok(7) }).await);
-    assert!(matches!(pay(&client, 31).await, Err(Error::FingerprintMismatch { .. })));
+    assert!(matches!(pay(client.clone(), 31).await, Err(Error::FingerprintMismatch { .. })));
 }

@@ -15,15 +15,15 @@ use crate::{
 const AGE: Duration = secs(600);
 
 /// Returns 1 from a rerun, and 0 from a first run.
-#[run_once(key = "k", keep = "24h", rerun_unknown_after = "10m", attempt = attempt, using = client, on_cancel = drop)]
-async fn pay(client: Client, runs: &Runs) -> Outcome {
+#[run_once(key = "k", keep = "24h", rerun_unknown_after = "10m", attempt = attempt, using = client)]
+async fn pay(client: Client, runs: Runs) -> Outcome {
     runs.add();
     tokio::task::yield_now().await;
     Ok(attempt.is_rerun().into())
 }
 
 async fn retry(store: &TestStore) -> Outcome {
-    store.run(pay(store.machine("next"), &Runs::default())).await
+    store.run(pay(store.machine("next"), Runs::default())).await
 }
 
 #[tokio::test]
@@ -39,7 +39,7 @@ async fn cancelled_run_is_repeated_once_by_a_crowd_at_its_age() {
     store.advance(ms(499_999)).await;
     assert_unknown(retry(&store).await);
     store.advance(ms(1)).await;
-    let crowd = ["a", "a", "a", "b", "b"].map(|name| pay(store.machine(name), &runs));
+    let crowd = ["a", "a", "a", "b", "b"].map(|name| pay(store.machine(name), runs.clone()));
     assert!(store.run(join_all(crowd)).await.into_iter().all(|it| it.unwrap() == 1));
     assert_eq!(runs.count(), 1);
     assert_eq!(retry(&TestStore::new()).await.unwrap(), 0);

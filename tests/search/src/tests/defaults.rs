@@ -120,9 +120,12 @@ fn replica_that_has_returned_unseen_gets_a_new_grace_period() {
 
 #[test]
 fn old_connections_that_outlast_the_grace_period_confirm_nothing() {
-    let kind = Kind::Failover(Cause::EarlyPromotion, ms(3_000), Fate::StaysOpen(1_000));
-    let troubles = [Trouble::new(kind, ONSET, LONG)];
-    variants(1, &troubles).filter(|it| !it.hides_replicas).for_each(|it| assert_safe(&it));
+    // The address moves early, or at any time between the last probe and the end of the period.
+    for delay in (1..8).map(|it| DEFAULT_GRACE - ms(300) * it).chain([ms(3_000)]) {
+        let kind = Kind::Failover(Cause::EarlyPromotion, delay, Fate::StaysOpen(1_000));
+        let troubles = [Trouble::new(kind, ONSET, LONG)];
+        variants(1, &troubles).filter(|it| !it.hides_replicas).for_each(|it| assert_safe(&it));
+    }
 }
 
 /// A promoted replica needs no replica of its own, while waits on the old primary are under way.

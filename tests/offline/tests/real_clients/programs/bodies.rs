@@ -30,8 +30,10 @@ pub(super) struct Caller {
 impl Caller {
     /// Asks for `work` once.
     pub(super) async fn ask(&self, work: &Work) -> Outcome {
-        let goes_on =
-            matches!(work.form, Form::Request | Form::Finishing | Form::FinishingOverLock);
+        let goes_on = matches!(
+            work.form,
+            Form::Request | Form::Finishing | Form::FinishingOverLock | Form::OverUpdate
+        );
         let cut_off = if goes_on { Vec::new() } else { vec![work.id] };
         let result = cancellable(&self.ledger, cut_off, Box::pin(self.call(work))).await?;
         self.ledger.with(|it| it.book_result(work.id, result));
@@ -52,7 +54,7 @@ impl Caller {
             Form::Finishing => finishing(it, id, body).await,
             Form::OverLock => over_lock(self, id, &body).await,
             Form::FinishingOverLock => finishing_over_lock(it, id, body).await,
-            Form::OverUpdate => over_update(self, id).await,
+            Form::OverUpdate => over_update(it, id).await,
             Form::OverLockAndUpdate => over_lock_and_update(self, id).await,
             Form::OverUpdateAndLock => over_update_and_lock(self, id).await,
         }
@@ -238,9 +240,9 @@ async fn finishing_over_lock(it: Caller, id: u32, body: Step) -> Outcome {
     it.run(id, attempt, &body).await
 }
 
-#[run_once(key = "{id}", keep = "24h", ttl = it.ttl, attempt = attempt, using = it.client, on_cancel = drop)]
+#[run_once(key = "{id}", keep = "24h", ttl = it.ttl, attempt = attempt, using = it.client)]
 #[optimistic_retry(key = "account:0", default = Vec::new(), using = it.client)]
-async fn over_update(#[value] list: &mut Vec<usize>, it: &Caller, id: u32) -> Outcome {
+async fn over_update(#[value] list: &mut Vec<usize>, it: Caller, id: u32) -> Outcome {
     it.compute(id, &attempt, list).await
 }
 

@@ -334,9 +334,12 @@ async fn hang_up_at_any_moment_needs_no_person() {
 #[cfg(feature = "large")]
 #[tokio::test(start_paused = true)]
 async fn confirmed_failover_at_any_moment_loses_no_charge() {
-    for is_killed in [false, true] {
+    // The recipe must not depend on `confirm_writes`.
+    let settings: [fn(_) -> _; 2] =
+        [|it| it, |it: tairlock::ClientBuilder| it.confirm_writes(false)];
+    for (is_killed, options) in settings.into_iter().flat_map(|it| [(false, it), (true, it)]) {
         for hops in 0.. {
-            let world = World::new(&[]);
+            let world = World::with(options);
             let call = world.begin(hops).await;
             world.store.fail_over();
             let Some(call) = call else {

@@ -54,15 +54,13 @@ impl World {
         world
     }
 
-    /// The recipe must not depend on `confirm_writes`, so that is off.
     pub(super) fn with(options: fn(ClientBuilder) -> ClientBuilder) -> Self {
         take_alerts();
         let (store, provider) = (TestStore::with_tokio_time(), Provider::default());
         store.replicate();
         store.check_slots();
         let [victim, survivor] = ["victim", "survivor"].map(|name| {
-            let client = store
-                .machine_with(name, |client| options(client.ttl(secs(30)).confirm_writes(false)));
+            let client = store.machine_with(name, |client| options(client.ttl(secs(30))));
             Wallets::new(client, Bank(provider.clone()))
         });
         Self { store, victim, survivor }
