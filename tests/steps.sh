@@ -82,17 +82,6 @@ require_a_test() {
     return 1
 }
 
-# test_core_with CFG ARGUMENT…: runs the core's unit tests with that `cfg`. Cargo calls the wrapper only for the crates of the
-# workspace, so the dependencies are those of other builds. RUSTFLAGS would compile them all again.
-test_core_with() {
-    local folder=${CARGO_TARGET_DIR:-target} wrapper
-    mkdir -p "$folder"
-    wrapper=$(cd "$folder" && pwd)/rustc-$1
-    printf '#!/bin/sh\nexec "$@" --cfg %s\n' "$1" >"$wrapper"
-    chmod +x "$wrapper"
-    RUSTC_WORKSPACE_WRAPPER=$wrapper cargo test --package tairlock-core --lib -- "${@:2}" | require_a_test
-}
-
 # skip NAME WHY: a step that can't be done here, and is not counted as done.
 skip() {
     step_names+=("$1")

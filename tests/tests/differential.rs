@@ -12,7 +12,7 @@ use std::{
 
 use libtest_mimic::Trial;
 use tairlock_tests::{
-    differential::{Plan, TARGETS, Target, check, check_cases, detects, mutate},
+    differential::{Plan, TARGETS, check, check_cases, detects, mutate},
     test_server::Protocol,
     trials,
 };
@@ -37,10 +37,10 @@ fn main() -> ExitCode {
                 trials.push(Trial::test(name, play));
             }
         }
-        if target.name == Target::with_all_scripts().name {
-            trials.push(Trial::test(format!("{} / cases", target.name), || Ok(check_cases()?)));
-        }
         groups.push((target.name.to_owned(), trials));
     }
+    // A group of their own, so that the usual run has them without their server's sequences.
+    let cases = Trial::test("scripts / cases", || Ok(check_cases()?));
+    groups.push(("scripts".to_owned(), vec![cases]));
     trials::run(groups, 3)
 }

@@ -7,7 +7,7 @@ use std::{
 
 use super::PerProcess;
 
-/// A set for a `static`. It has the standard mutex, because that of loom and shuttle cannot be one.
+/// A set for a `static`. It has the standard mutex, because that of loom cannot be one.
 pub(crate) struct Seen<T>(PerProcess<Mutex<BTreeSet<T>>>);
 
 impl<T: Ord> Seen<T> {

@@ -1,17 +1,12 @@
 //! Locking of a [`Mutex`] without regard to poison.
 
 use std::sync::PoisonError;
-#[cfg(not(all(test, tairlock_shuttle)))]
-pub(crate) use std::sync::atomic;
-#[cfg(not(all(test, any(tairlock_loom, tairlock_shuttle))))]
+#[cfg(not(all(test, tairlock_loom)))]
 pub(crate) use std::sync::{Mutex, MutexGuard};
 
 // loom tries every order in which threads can lock them: `proto/tests/interleavings.rs`.
 #[cfg(all(test, tairlock_loom))]
 pub(crate) use loom::sync::{Mutex, MutexGuard};
-// shuttle tries random orders, and switches threads at these atomics too: `proto/tests/schedules/`.
-#[cfg(all(test, tairlock_shuttle))]
-pub(crate) use shuttle::sync::{Mutex, MutexGuard, atomic};
 
 /// Locks `mutex`, even if a thread panicked while it held the mutex.
 ///

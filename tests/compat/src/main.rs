@@ -3,9 +3,6 @@
 //! The same source is built against the last release and against this tree, so it uses only what that release has.
 #![expect(clippy::print_stdout, reason = "the test reads the results")]
 
-#[path = "../troubles/retrying.rs"]
-mod retrying;
-
 use std::{collections::BTreeMap, convert::Infallible, env, process, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -166,7 +163,9 @@ async fn once(once: Once<String>, result: &str) -> Result<String> {
             _ => Ok(result.to_owned()),
         }
     };
-    match retrying::retrying!(once.keep(KEEP))
+    match once
+        .keep(KEEP)
+        .on_error(tairlock::OnError::Retry)
         .try_run(work)
         .await
         .map_err(anyhow::Error::downcast::<Error>)
@@ -243,7 +242,7 @@ async fn turn(
         "transfer" => return transfer(client, key, 1).await,
         "once" => {
             let job = client.once(format!("{key}:{number}")).keep(KEEP).ttl(LONG).wait(LONG);
-            let job = retrying::retrying!(job);
+            let job = job.on_error(tairlock::OnError::Retry);
             let work =
                 |_| async move { anyhow::Ok(witness.rpush(format!("log:{key}"), number).await?) };
             ensure!(job.run(work).await? == usize::try_from(number)? + 1, "another result");
@@ -288,16 +287,6 @@ async fn section(
     witness.rpush(&log, format!("leave {kind} {fence}")).await?;
     Ok(())
 }
-
-/// The name that 0.1.15 lacks for its default. A layer that has the method uses its own.
-#[allow(dead_code)]
-trait CompareAuthorization: Sized {
-    fn compare_authorization(self) -> Self {
-        self
-    }
-}
-
-impl CompareAuthorization for IdempotencyLayer {}
 
 /// Sends an idempotent request whose handler answers with `payer`, and returns the response.
 async fn pay(

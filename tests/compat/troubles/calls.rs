@@ -3,9 +3,6 @@
 //! The parent module names the crate as `api`. Its macro `done!` waits for a call, and `body!` makes the body of a run.
 
 #[allow(clippy::duplicate_mod, reason = "each driver includes this file")]
-#[path = "retrying.rs"]
-mod retrying;
-
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -71,7 +68,7 @@ async fn call(client: &Client, work: Work, number: u32, wait: Duration) -> Resul
         }
         Work::Run => {
             let run = client.once(&own).keep(Duration::from_secs(24 * 60 * 60)).wait(wait);
-            let run = retrying::retrying!(run);
+            let run = run.on_error(tairlock::OnError::Retry);
             let wallet = value(&format!("{own}:wallet"));
             let balance = done!(run.run(|_| body!({
                 done!(sleep(ms(500)));

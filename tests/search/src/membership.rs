@@ -32,7 +32,6 @@ pub fn draw(it: &mut Random, scenario: &mut Scenario) {
     if !is_eligible || !it.chance(if scenario.is_loaded { 120 } else { 500 }) {
         return;
     }
-    scenario.changes_replicas = true;
     scenario.troubles = match if scenario.replicas == 0 { 0 } else { it.below(10) } {
         0 => {
             let joins = Trouble::new(Kind::NewReplica, ONSET, ms(it.pick(&[0, 1_000, 5_000])));

@@ -13,8 +13,7 @@ pub fn report(findings: &[Finding], baseline: Option<&[Finding]>, shows_all: boo
             let before = baseline.iter().find(|it| it.seed == *seed);
             let before = before.with_context(|| format!("the baseline lacks seed {seed}"))?;
             change = Change::between(&scenario, before, finding);
-            let served = if before.is_unprotected { finding.served } else { before.served };
-            earlier.add(&Finding { served, ..before.clone() }, None);
+            earlier.add(before, None);
         }
         let is_violation = totals.add(finding, change);
         if is_violation || shows_all {

@@ -40,8 +40,6 @@ pub struct Scenario {
     pub members: usize,
     pub replicas: u32,
     pub has_spare_replicas: bool,
-    /// Whether its troubles are those of [`membership`].
-    pub changes_replicas: bool,
     pub hides_replicas: bool,
     pub front: Front,
     pub is_redis_70: bool,
@@ -79,7 +77,6 @@ impl Scenario {
             members: 1,
             replicas: 0,
             has_spare_replicas: true,
-            changes_replicas: false,
             hides_replicas: false,
             front: Front::Direct,
             is_redis_70: true,
@@ -146,16 +143,6 @@ impl Scenario {
             self.ttl = DEFAULT_TTL;
             self.states_ttl = false;
         }
-    }
-
-    /// Returns it with the settings that made its failovers safe before 0.2.0, if it needs any.
-    /// `None` means that there were none, because the replicas change.
-    pub fn with_former_settings(&self) -> Option<Self> {
-        let mut setup = self.setup;
-        if self.replicas > 0 && self.front != Front::EchoingProxy {
-            setup.confirm.get_or_insert(Confirm::degrading_after(self.replicas, DEFAULT_GRACE));
-        }
-        (!self.changes_replicas).then(|| Self { setup, ..self.clone() })
     }
 
     /// A provider may hide the replicas, and its proxy may answer `WAIT` by itself.

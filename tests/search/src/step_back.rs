@@ -34,7 +34,7 @@ impl Change {
         before: &Finding,
         now: &Finding,
     ) -> Option<Self> {
-        if before.is_unprotected || has_missed_eviction(scenario, before, now) {
+        if has_missed_eviction(scenario, before, now) {
             return None;
         }
         let is_at_a_limit = scenario.has_small_server() || scenario.has_slow_replies();

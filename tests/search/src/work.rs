@@ -163,7 +163,7 @@ impl Instance<'_> {
         let once = self.scenario.with_ttl(self.client.once(order), Once::ttl);
         // A server that can evict gets only records without an expiry.
         let once = once.keep(self.scenario.memory.map_or(ms(86_400_000), |_| Expiry::LONGEST));
-        let once = crate::retrying::retrying!(once);
+        let once = once.on_error(tairlock::OnError::Retry);
         once.wait(self.scenario.wait).run(charge).await
     }
 

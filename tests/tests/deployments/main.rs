@@ -19,6 +19,7 @@ mod failover;
 mod fixtures;
 mod health;
 mod hidden_replicas;
+mod killed_primary;
 mod late_replica;
 mod lost_releases;
 #[cfg(feature = "tls")]

@@ -1,10 +1,14 @@
 //! [`Signal`]: the news for one caller or observer, and [`Wakeups`], which wakes their tasks when no mutex is held.
 
-use std::{sync::Arc, task::Wake};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    task::Wake,
+};
 
 use event_listener::{Event, EventListener};
-
-use crate::sync::atomic::{AtomicU64, Ordering};
 
 const HINT: u64 = 1;
 const CHANGE: u64 = 2;

@@ -16,8 +16,6 @@ mod releases;
 mod renewals;
 mod repetitions;
 mod requests;
-#[cfg(tairlock_shuttle)]
-mod schedules;
 mod server_queue;
 #[cfg(feature = "test-util")]
 mod test_kit;

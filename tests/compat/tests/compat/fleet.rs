@@ -17,7 +17,7 @@ const TURNS: usize = 25;
 struct Member<'a> {
     program: &'a Path,
     url: &'a str,
-    /// The value of `TAIRLOCK_CONFIRM`, with the other settings that 0.1.15 needed to be safe.
+    /// The value of `TAIRLOCK_CONFIRM`.
     confirm: Option<&'a str>,
 }
 
@@ -27,12 +27,7 @@ impl Member<'_> {
         let mut command = Command::new(self.program);
         command.env_clear();
         if let Some(confirm) = self.confirm {
-            command.envs([
-                ("TAIRLOCK_URL", self.url),
-                ("TAIRLOCK_CONFIRM", confirm),
-                ("TAIRLOCK_CONFIRM_WRITES", "1"),
-                ("TAIRLOCK_TTL", "130s"),
-            ]);
+            command.envs([("TAIRLOCK_URL", self.url), ("TAIRLOCK_CONFIRM", confirm)]);
         }
         output(command.arg(self.url).args(arguments))
     }
@@ -68,7 +63,7 @@ fn release_and_tree_share_a_server() {
         primary.flush();
         share(primary, old, new);
     }
-    // All three at once, and a new client that still has the settings of the old ones.
+    // All three at once, and a new client with the stated setting.
     let members = [plain, stated, new, Member { program: tree, ..stated }];
     contend("all", &members.map(|member| (member, "fenced")));
     assert_exclusive(primary, "all");

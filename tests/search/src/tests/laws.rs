@@ -85,14 +85,7 @@ fn stall_as_long_as_the_timeout_excuses_only_that_timeout() {
 
 fn finding(verdict: Verdict, served: usize) -> Finding {
     let served = (served, 100);
-    Finding {
-        seed: 0,
-        verdict,
-        served,
-        served_later: served,
-        is_unprotected: false,
-        evidence: String::new(),
-    }
+    Finding { seed: 0, verdict, served, served_later: served, evidence: String::new() }
 }
 
 #[test]
@@ -105,13 +98,6 @@ fn seed_that_newly_needs_an_exception_is_a_step_back() {
         assert_eq!(change(&excused, &recovered), Some(Change::Better), "{verdict:?}");
         assert_eq!(change(&excused, &excused), None, "{verdict:?}");
     }
-}
-
-#[test]
-fn pause_is_no_step_back_from_a_release_that_confirmed_nothing() {
-    let unprotected = Finding { is_unprotected: true, ..finding(Verdict::Clean, 100) };
-    let paused = finding(Verdict::Recovered, 50);
-    assert_eq!(Change::between(&Scenario::calm(0), &unprotected, &paused), None);
 }
 
 #[test]
