@@ -7,7 +7,7 @@ services:
     build:
       context: .config
       dockerfile_inline: |
-        FROM rust:1.95-bookworm
+        FROM rust:1.100-bookworm
         COPY --from=mambaorg/micromamba:2 /bin/micromamba /usr/local/bin/
     init: true
     working_dir: /tairlock

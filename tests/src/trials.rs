@@ -8,7 +8,6 @@ use libtest_mimic::{Arguments, Trial};
 ///
 /// The trials of a group share something expensive, such as a cluster. nextest starts a process for each test, so it is shown each
 /// group as one test. `cargo test` is shown the trials themselves.
-#[must_use]
 pub fn run(groups: Vec<(String, Vec<Trial>)>, threads: usize) -> ExitCode {
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(threads);
@@ -36,7 +35,6 @@ pub fn run(groups: Vec<(String, Vec<Trial>)>, threads: usize) -> ExitCode {
 ///
 /// # Panics
 /// If none has run.
-#[must_use]
 pub fn run_at_least_one(arguments: &Arguments, trials: Vec<Trial>) -> ExitCode {
     let conclusion = libtest_mimic::run(arguments, trials);
     let has_run = conclusion.num_passed + conclusion.num_failed > 0;

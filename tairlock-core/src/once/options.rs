@@ -32,7 +32,8 @@ pub struct OnceOptions {
 impl OnceOptions {
     /// Sets the arguments that all calls with one key must share.
     pub fn set_fingerprint(&mut self, arguments: &[u8]) {
-        self.fingerprint = Some(format!("{:x}", Sha256::digest(arguments)));
+        self.fingerprint =
+            Some(Sha256::digest(arguments).iter().map(|byte| format!("{byte:02x}")).collect());
     }
 
     pub(crate) const fn rerun(&self) -> Rerun {

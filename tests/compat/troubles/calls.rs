@@ -2,7 +2,6 @@
 //!
 //! The parent module names the crate as `api`. Its macro `done!` waits for a call, and `body!` makes the body of a run.
 
-#[allow(clippy::duplicate_mod, reason = "each driver includes this file")]
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};

@@ -4,3 +4,7 @@ pub mod random;
 pub mod seeds;
 #[cfg(feature = "simulations")]
 pub mod world;
+
+// Only the tests use it, but a dev-dependency cannot be optional.
+#[cfg(feature = "large")]
+use tairlock_axum as _;

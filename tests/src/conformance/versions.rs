@@ -117,10 +117,8 @@ pub(super) fn shared_updates_end_as_they_would_alone(context: ValueContext<'_>) 
         }
     });
     let list = read_existing(&*value).value;
-    let mut numbers: Vec<_> = list
-        .chunks_exact(8)
-        .map(|number| u64::from_be_bytes(number.try_into().expect("8 bytes")))
-        .collect();
+    let mut numbers: Vec<_> =
+        list.as_chunks().0.iter().map(|number| u64::from_be_bytes(*number)).collect();
     numbers.sort_unstable();
     let expected: Vec<_> = (0..threads * each).filter(|&number| !has_failed(number)).collect();
     assert_eq!(numbers, expected, "each once, and no trace of those that failed");

@@ -1,5 +1,7 @@
 //! A primary is killed while its replica lags, and the replica takes its place.
 
+use std::assert_matches;
+
 use tairlock::{Confirm, Error};
 use tairlock_tests::{
     HANG_TIMEOUT, Server,
@@ -39,8 +41,8 @@ fn unconfirmed_lock_has_two_holders(driver: &dyn Driver) {
     assert!(before < after, "{before} and {after}");
     new.fenced_set(b"v", b"second", after).expect("written");
     let late = new.fenced_set(b"v", b"first", before);
-    assert!(matches!(late, Err(Error::StaleFence { fence, newest, .. })
-        if (fence, newest) == (before, after)));
+    assert_matches!(late, Err(Error::StaleFence { fence, newest, .. })
+        if (fence, newest) == (before, after));
     assert_eq!(new.fenced_get(b"v").expect("read").map(|it| it.value), Some(b"second".to_vec()));
 }
 
@@ -67,7 +69,7 @@ fn confirmed_lock_has_a_single_holder(driver: &dyn Driver) {
             wait_until("a renewal", || expiry() != before);
         } else {
             let refused = holder.acquire(&options).map(drop);
-            assert!(matches!(refused, Err(Error::NotReplicated { .. })), "{refused:?}");
+            assert_matches!(refused, Err(Error::NotReplicated { .. }));
         }
         fail_over(&mut deployment);
         let _second = take(&*heir, &patient);

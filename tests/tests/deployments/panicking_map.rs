@@ -21,7 +21,7 @@ struct Panics(Arc<AtomicU32>);
 
 impl Panics {
     fn map(self) -> impl Fn(&str, u16) -> (String, u16) {
-        move |host, port| match self.0.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)) {
+        move |host, port| match self.0.try_update(SeqCst, SeqCst, |left| left.checked_sub(1)) {
             Ok(_) => resume_unwind(Box::new("no such port")),
             Err(_) => (host.to_owned(), port),
         }

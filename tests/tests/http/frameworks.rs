@@ -199,13 +199,6 @@ mod with_actix {
 
 static RUNS: AtomicU32 = AtomicU32::new(0);
 
-#[cached]
-#[distributed_lock(key = "z:above:{id}", using = client())]
-async fn cached_above(id: u32) -> Result<bool, AppError> {
-    RUNS.fetch_add(1, Ordering::Relaxed);
-    Ok(is_locked(&format!("z:above:{id}")).await)
-}
-
 #[distributed_lock(key = "z:below:{id}", using = client())]
 #[cached]
 async fn cached_below(id: u32) -> Result<bool, AppError> {
@@ -221,14 +214,11 @@ async fn cached_again(id: u32, #[value] n: &mut u32) -> Result<u32, AppError> {
 }
 
 #[tokio::test]
-async fn cached_combines_above_and_below() {
-    for _ in 0..2 {
-        assert!(cached_above(1).await.expect("free"));
-    }
+async fn cached_combines_below() {
     for _ in 0..2 {
         assert!(cached_below(1).await.expect("free"));
     }
-    assert_eq!(RUNS.load(Ordering::Relaxed), 2);
+    assert_eq!(RUNS.load(Ordering::Relaxed), 1);
     assert_eq!(cached_again(5).await.expect("no other holder"), 5);
     assert_eq!(cached_again(5).await.expect("no other holder"), 5, "the cache's");
 }

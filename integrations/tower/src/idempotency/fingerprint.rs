@@ -226,7 +226,7 @@ impl Idempotency {
         let is_executed = request.extension().is_some_and(|ExecutionMark(outer, _)| {
             outer == name || former_keys(&name).contains(&outer)
         });
-        Ok(Some(name).filter(|_| !is_executed))
+        Ok((!is_executed).then_some(name))
     }
 }
 

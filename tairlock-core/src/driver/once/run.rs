@@ -54,7 +54,6 @@ impl<G: DriverGuard> BegunRun<G> {
     /// # Errors
     /// [`Error::Lost`] if another run has begun. A result that cannot be stored is no error: the work is done, only this caller knows
     /// its result, and an error would invite a retry.
-    #[must_use]
     pub fn finish(mut self, success: Success) -> BoxFuture<'static, Result<(), Error>> {
         let (is_done, overtaken) = (self.conclude(success), self.locked.writer().overtaken());
         Box::pin(async move {

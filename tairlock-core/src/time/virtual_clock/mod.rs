@@ -124,14 +124,12 @@ impl VirtualClock {
     }
 
     /// Returns the future that ends at `at`.
-    #[must_use]
     pub fn sleep_until(this: &Arc<Self>, at: Timestamp) -> Sleep {
         let id = this.next_id();
         Box::pin(VirtualSleep { clock: Arc::clone(this), at, id, is_alarm: false })
     }
 
     /// As [`VirtualClock::sleep_until`], for a task that waits for something else.
-    #[must_use]
     pub fn alarm_at(this: &Arc<Self>, at: Timestamp) -> Sleep {
         let id = this.next_id();
         Box::pin(VirtualSleep { clock: Arc::clone(this), at, id, is_alarm: true })

@@ -1,6 +1,9 @@
 //! A machine that crashes at any moment does nothing more, and the others go on after its TTL.
 
+#![allow(clippy::disallowed_methods, reason = "sleeps are on a virtual clock")]
+
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering::SeqCst},
@@ -104,7 +107,7 @@ fn blocking_body_stops_in_its_own_crash_or_at_its_next_call() {
         store.assert_all_released();
         assert!(store.client().versioned::<u32>("paid").read().unwrap().is_none());
         let again = store.machine("a").job("k").run(|_| Ok(1));
-        assert!(matches!(again, Err(Error::OutcomeUnknown { .. })), "{again:?}");
+        assert_matches!(again, Err(Error::OutcomeUnknown { .. }));
     }
 }
 

@@ -90,7 +90,7 @@ impl<'a> Customers<'a> {
         let customer = |mut random: Random| {
             while self.begun() < self.count {
                 let next = |begun| (begun < self.admitted.load(Relaxed)).then_some(begun + 1);
-                match self.begun.fetch_update(Relaxed, Relaxed, next) {
+                match self.begun.try_update(Relaxed, Relaxed, next) {
                     Ok(payment) => act(payment, &mut random),
                     Err(_) => pause(Duration::from_millis(100)),
                 }

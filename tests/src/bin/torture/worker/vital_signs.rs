@@ -12,7 +12,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) fn watch(journal: &Journal) {
     let (mut last, mut measured, mut waits) = (now(), 0, HashMap::new());
-    for count in 0_u64.. {
+    for count in 0..u64::MAX {
         // There is no event for "nothing happened".
         thread::park_timeout(HEARTBEAT);
         let time = now();

@@ -116,7 +116,7 @@ impl Checker {
     fn retained_until(&self, call: &Call) -> Option<Duration> {
         let is_released =
             call.lease.as_ref()?.state_at(Timestamp::default()) == LeaseState::Released;
-        Some(call.returned? + call.wish.min?).filter(|_| is_released && !call.is_detached)
+        (is_released && !call.is_detached).then_some(call.returned? + call.wish.min?)
     }
 
     /// Checks that the key of a call, which is gone now, has stayed for its `min_hold`.
