@@ -237,18 +237,20 @@ impl TestStore {
     /// # Ok(()) }
     /// ```
     ///
-    /// A call stops by a panic, so make it in a task or thread of its own. An async body under a lock
-    /// or a run stops at once, and so does a future under [`with_default`](super::with_default).
+    /// A call stops by a panic, so make it in a task or thread of its own. The async body of a locked
+    /// function or a run stops at once, and so does a future under [`with_default`](super::with_default).
     /// Other code, and all blocking code, goes on until it next waits for this crate or its body ends.
     ///
     /// # Panics
-    /// If the store has no such machine. A body under one of the machine's own locks or runs stops
-    /// in this call.
+    /// If no such machine runs. Called by the body of one of the machine's locked functions or runs,
+    /// it stops that body. A guard alone has no body.
     #[track_caller]
     pub fn crash(&self, machine: &str) {
         let client = lock_ignoring_poison(&self.machines).remove(machine);
         let Some(client) = client else {
-            panic!("the store has no machine {machine:?} to crash; that of `client` is \"test\"")
+            panic!(
+                "no machine {machine:?} runs; `machine` starts one, and `client` that called \"test\""
+            )
         };
         client.inner().crash();
     }

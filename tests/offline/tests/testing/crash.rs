@@ -125,7 +125,7 @@ fn crashed_waiter_stops_and_is_passed_over() {
 }
 
 #[test]
-#[should_panic = "no machine \"b\" to crash"]
+#[should_panic = "no machine \"b\" runs"]
 fn unknown_machine_cannot_crash() {
     TestStore::new().crash("b");
 }
