@@ -157,11 +157,6 @@ impl Connection for TestConnection {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, BackendError>> {
         Box::pin(async move {
-            // The destructors of a call that the crash unwinds must release and record nothing.
-            if self.clock.has_crashed() {
-                let text = "the test has crashed this machine";
-                return Err(BackendError::new(BackendErrorKind::Config, text));
-            }
             if let Op::Confirmed(confirmed) = op
                 && self.server.is_replicated()
             {
@@ -182,7 +177,12 @@ impl Connection for TestConnection {
                     Poll::Pending => unreachable!("the embedded server replies at once"),
                 }
             };
-            let Delivery { at, mut reply } = self.server.serve(&self.machine, op, timeout, execute);
+            let serve = || self.server.serve(&self.machine, op, timeout, execute);
+            let Some(Delivery { at, mut reply }) = self.clock.unless_crashed(serve) else {
+                self.clock.stop_if_crashed(None);
+                let text = "the test has crashed this machine";
+                return Err(BackendError::new(BackendErrorKind::Config, text));
+            };
             match &mut reply {
                 Ok(Response::Current(stored)) if self.is_tair => stored.write_id = None,
                 Ok(Response::Values { found, .. }) if self.is_tair => {

@@ -185,6 +185,14 @@ impl Clock {
         self.machine().is_some_and(|machine| machine.has_crashed())
     }
 
+    /// Calls `send`, unless the machine of this clock has crashed. A crash waits for it.
+    pub(crate) fn unless_crashed<T>(&self, send: impl FnOnce() -> T) -> Option<T> {
+        match self.machine() {
+            Some(machine) => machine.unless_crashed(send),
+            None => Some(send()),
+        }
+    }
+
     /// Stops the caller if a test has crashed its machine. Otherwise a crash wakes `task`.
     ///
     /// # Panics

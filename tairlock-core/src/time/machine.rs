@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     panic::resume_unwind,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, RwLock},
     task::Waker,
     thread,
 };
@@ -18,19 +18,29 @@ pub(super) struct Machine {
     name: String,
     /// The tasks that wait, by the addresses of their wakers; `None` after the crash.
     waiting: Mutex<Option<BTreeMap<usize, Waker>>>,
+    /// Each command that the server executes has a read lock, so that none lands after the crash.
+    sending: RwLock<()>,
 }
 
 impl Machine {
     /// Starts the machine called `name`.
     #[must_use]
     pub(super) fn new(name: &str) -> Arc<Self> {
-        Arc::new(Self { name: name.to_owned(), waiting: Mutex::new(Some(BTreeMap::new())) })
+        let waiting = Mutex::new(Some(BTreeMap::new()));
+        Arc::new(Self { name: name.to_owned(), waiting, sending: RwLock::default() })
     }
 
     /// Crashes the machine, and wakes its calls and tasks so that they stop.
     pub(super) fn crash(&self) {
         let waiting = lock_ignoring_poison(&self.waiting).take();
+        drop(self.sending.write());
         waiting.into_iter().flatten().for_each(|(_, waker)| waker.wake());
+    }
+
+    /// Calls `send`, unless the machine has crashed. A crash waits for it.
+    pub(super) fn unless_crashed<T>(&self, send: impl FnOnce() -> T) -> Option<T> {
+        let _sending = self.sending.read();
+        (!self.has_crashed()).then(send)
     }
 
     pub(super) fn has_crashed(&self) -> bool {

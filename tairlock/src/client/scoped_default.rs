@@ -111,7 +111,10 @@ pub(crate) fn scoped_clock() -> Clock {
 /// Returns `call` with the default client of the calling test, which it keeps if it moves to another task.
 pub(crate) fn inherit_default<T: 'static>(call: BoxFuture<'static, T>) -> BoxFuture<'static, T> {
     match scoped_default() {
-        Some(client) => Box::pin(with_default(client, call)),
+        // The call may use another machine's client, and then outlives a crash of the default one.
+        Some(client) => {
+            Box::pin(WithDefault { stops_at_crash: false, ..with_default(client, call) })
+        }
         None => call,
     }
 }
@@ -145,7 +148,7 @@ pub(crate) fn inherit_default<T: 'static>(call: BoxFuture<'static, T>) -> BoxFut
 /// # Cancel safety
 /// As `future`.
 pub fn with_default<F: Future>(client: Client, future: F) -> WithDefault<F> {
-    WithDefault { scope: Scope::new(client), of_runtime: None, future }
+    WithDefault { scope: Scope::new(client), of_runtime: None, stops_at_crash: true, future }
 }
 
 pin_project! {
@@ -155,6 +158,7 @@ pin_project! {
     pub struct WithDefault<F> {
         scope: Scope,
         of_runtime: Option<RuntimeScope>,
+        stops_at_crash: bool,
         #[pin]
         future: F,
     }
@@ -165,7 +169,9 @@ impl<F: Future> Future for WithDefault<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        this.scope.client.inner().state.clock.stop_if_crashed(Some(cx.waker()));
+        if *this.stops_at_crash {
+            this.scope.client.inner().state.clock.stop_if_crashed(Some(cx.waker()));
+        }
         this.of_runtime.get_or_insert_with(|| RuntimeScope::enter(this.scope));
         let _of_thread = ThreadScope::enter(this.scope);
         let polled = this.future.poll(cx);

@@ -43,6 +43,8 @@ const OWN_MACHINE: &str = "test";
 pub struct TestStore {
     pub(super) server: Arc<TestServer>,
     machines: Arc<Mutex<BTreeMap<String, Client>>>,
+    /// The locks of these clients last until they expire.
+    crashed: Arc<Mutex<Vec<Client>>>,
 }
 
 impl Default for TestStore {
@@ -77,7 +79,7 @@ impl TestStore {
     /// ```
     #[must_use]
     pub fn of_server(server: &Arc<TestServer>) -> Self {
-        Self { server: Arc::clone(server), machines: Arc::default() }
+        Self { server: Arc::clone(server), machines: Arc::default(), crashed: Arc::default() }
     }
 
     /// Returns the server behind the store, for [`TestStore::of_server`]. Its own methods are exempt from semantic
@@ -257,6 +259,7 @@ impl TestStore {
                 "no machine {machine:?} runs; `machine` starts one, and `client` that called \"test\""
             )
         };
+        lock_ignoring_poison(&self.crashed).push(client.clone());
         client.inner().crash();
     }
 
@@ -379,7 +382,8 @@ impl TestStore {
     #[track_caller]
     pub fn assert_released(&self, key: impl AsRef<[u8]>) {
         self.server.assert_released(key.as_ref());
-        for client in self.clients() {
+        let crashed = lock_ignoring_poison(&self.crashed).clone();
+        for client in self.clients().into_iter().chain(crashed) {
             if let Ok(prefixed) = client.inner().state.key(key.as_ref()) {
                 self.server.assert_released(prefixed.as_bytes());
             }

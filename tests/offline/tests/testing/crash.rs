@@ -15,7 +15,7 @@ use std::{
 use futures_util::FutureExt as _;
 use tairlock::{
     Client, Error, OnceStatus, distributed_lock, run_once,
-    testing::{Fault, TestStore, with_default},
+    testing::{Fault, TestStore, set_default, with_default},
 };
 
 use crate::{jobs::Jobs as _, secs};
@@ -82,6 +82,26 @@ async fn async_call_stops_at_each_step_with_or_without_its_caller() {
     assert!(unknown > 2, "{unknown}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn crash_of_the_default_client_spares_the_calls_of_other_machines() {
+    let store = TestStore::with_tokio_time();
+    let _default = set_default(store.client());
+    let call = tokio::spawn(run(store.machine("b"), Effects::default()));
+    tokio::time::sleep(HOP).await;
+    store.crash("test");
+    call.await.unwrap().unwrap();
+}
+
+/// Calls the client from a destructor, which must neither wait nor panic again.
+struct Cleanup(tairlock_sync::Client);
+
+impl Drop for Cleanup {
+    fn drop(&mut self) {
+        _ = self.0.lock("account").acquire().map(drop);
+        _ = self.0.shutdown(secs(5));
+    }
+}
+
 #[test]
 fn blocking_body_stops_in_its_own_crash_or_at_its_next_call() {
     for crashes_itself in [true, false] {
@@ -89,6 +109,7 @@ fn blocking_body_stops_in_its_own_crash_or_at_its_next_call() {
         let (client, effects) = (store.machine("a"), Effects::default());
         let job = || {
             let _guard = client.lock("account").acquire()?;
+            let _cleanup = Cleanup(client.clone());
             client.job::<u32>("k").run(|_| {
                 match crashes_itself {
                     true => store.crash("a"),
@@ -122,6 +143,29 @@ fn crashed_waiter_stops_and_is_passed_over() {
     waiting.join().unwrap_err();
     drop(holder);
     assert!(store.client().lock("k").try_acquire().unwrap().is_some());
+}
+
+#[test]
+fn no_command_of_a_busy_thread_lands_after_the_crash() {
+    for _ in 0..200 {
+        let store = tairlock_sync::testing::TestStore::new();
+        let client = store.machine("a");
+        let busy = thread::spawn(move || while client.lock("k").acquire().is_ok() {});
+        while store.history().is_empty() {}
+        store.crash("a");
+        let commands = store.history().len();
+        busy.join().unwrap_err();
+        assert_eq!(store.history().len(), commands);
+    }
+}
+
+#[tokio::test]
+#[should_panic = "to be released"]
+async fn lock_under_the_prefix_of_a_crashed_machine_is_not_released() {
+    let store = TestStore::new();
+    let _guard = store.machine_with("a", |it| it.prefix("p:")).lock("k").acquire().await;
+    store.crash("a");
+    store.assert_released("k");
 }
 
 #[test]
