@@ -76,7 +76,7 @@ fn fence_and_value_share_the_slot_of_any_key(driver: &dyn Driver) {
         b"}}{{",
         b"{\0}",
         b"{}{a}",
-        b"{:}:tairlock:fence:",
+        b"{:}:tairlock:fence:x",
     ];
     let bytes = (0..=u8::MAX).map(|byte| vec![byte]);
     let braced = (0..=u8::MAX).map(|byte| vec![b'{', byte, b'}', byte]);

@@ -33,6 +33,9 @@ const KEYS: [(&str, &str, [&str; 2]); 6] = [
     ("/once", r#""c\\d""#, [r"idempotency:ada:c\\d", r"idempotency:ada:c\d"]),
 ];
 
+/// A program cannot write to a key with an empty value, so these records need a client with this prefix.
+const FORMER: &str = "idempotency:%_:";
+
 fn raw(client: &Client, key: &str) -> Versioned<String> {
     let text = Codec::new(
         "text",
@@ -45,7 +48,10 @@ fn raw(client: &Client, key: &str) -> Versioned<String> {
 async fn store_record(client: &Client, key: &str, path: &str, end: &str) {
     let fingerprint = if path == "/once" { SCOPED } else { UNSCOPED };
     let record = format!("{{\"fingerprint\":\"{fingerprint}\",\"run\":\"0123456789abcdef\",{end}");
-    raw(client, key).overwrite(&record).await.expect("the store answers");
+    raw(client, key.trim_start_matches(FORMER))
+        .overwrite(&record)
+        .await
+        .expect("the store answers");
 }
 
 async fn remove(client: &Client, key: &str) {
@@ -80,13 +86,15 @@ async fn records_of_both_releases_decide() {
     for framework in FRAMEWORKS {
         let store = TestStore::new();
         let (earlier, locks) = (store.machine("earlier"), store.client());
+        let prefixed = store.machine_with("prefixed", |it| it.prefix(FORMER));
         let idempotency = Idempotency::new(locks.clone()).wait(Duration::ZERO);
         let probe = Probe::with(locks, idempotency, RejectionHandler::default());
         let service = framework.serve(&probe).await;
         for (path, key, records) in KEYS {
             for record in records {
                 let case = format!("{framework:?} {record}");
-                store_record(&earlier, record, path, BEGUN).await;
+                let writer = if record.starts_with(FORMER) { &prefixed } else { &earlier };
+                store_record(writer, record, path, BEGUN).await;
                 let guard = earlier.lock(format!("{record}:lock")).acquire().await.expect("free");
                 assert_eq!(
                     send(&service, path, key, "ok").await.kind_or_body(),
@@ -100,7 +108,7 @@ async fn records_of_both_releases_decide() {
                     (WITH_TRAILERS, "old"),
                     (DONE, "old"),
                 ] {
-                    store_record(&earlier, record, path, end).await;
+                    store_record(writer, record, path, end).await;
                     assert_eq!(
                         send(&service, path, key, "ok").await.kind_or_body(),
                         expected,
@@ -128,17 +136,19 @@ async fn request_waits_for_execution_of_af42542() {
         {
             let server = start_server();
             let earlier = Client::connect(server.url()).await.expect("a client");
+            let writer = Client::builder().url(server.url()).prefix(FORMER);
+            let writer = writer.build().await.expect("a client");
             let locks = Client::connect(server.url()).await.expect("a client");
             let idempotency = Idempotency::new(locks.clone()).on_incomplete(OnIncomplete::Rerun);
             let idempotency = idempotency.wait(Duration::from_secs(50));
             let probe = Probe::with(locks, idempotency, RejectionHandler::default());
             let service = framework.serve(&probe).await;
-            store_record(&earlier, former, "/unscoped", BEGUN).await;
+            store_record(&writer, former, "/unscoped", BEGUN).await;
             let guard = earlier.lock("idempotency:%_:a:lock").acquire().await.expect("it is free");
             let finish = async {
                 with_timeout(probe.wait_for_waiter("idempotency:%_:a:lock")).await;
                 match end {
-                    Some(end) => store_record(&earlier, former, "/unscoped", end).await,
+                    Some(end) => store_record(&writer, former, "/unscoped", end).await,
                     None => remove(&earlier, former).await,
                 }
                 assert!(guard.release().await.expect("the store answers").was_held());

@@ -134,8 +134,10 @@ fn request_whose_runtime_ends_gets_503_and_stays_unfinished() {
 
 #[tokio::test]
 async fn request_is_found_under_the_key_of_release_0_1_0() {
-    let probe = Probe::new(Client::in_memory());
-    let record = probe.locks.versioned_with("idempotency:%_:a", Codec::BYTES);
+    let store = TestStore::new();
+    let probe = Probe::new(store.client());
+    let former = store.machine_with("former", |it| it.prefix("idempotency:%_:"));
+    let record = former.versioned_with("a", Codec::BYTES);
     let begun = b"{\"fingerprint\":\"f\",\"run\":\"0123456789abcdef\",\"state\":\"begun\"}\n";
     record.overwrite(&begun.to_vec()).await.expect("in memory");
     let run = unknown(&probe, None, "a").await;

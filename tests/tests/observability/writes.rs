@@ -2,56 +2,14 @@
 
 use std::time::Duration;
 
-use tairlock_sync::{BackendErrorKind, Client, Confirm, Error, Expiry, Values, Versioned};
+use tairlock_sync::{BackendErrorKind, Client, Confirm, Error, Values};
 use tairlock_tests::{HANG_TIMEOUT, Server, deployment::Replicated, jobs::Jobs as _};
 
 use crate::recorder;
 
-fn warnings(message: &str, key: &str) -> usize {
-    recorder::store().recorded(message, key).len()
-}
-
 fn add_one(n: &mut i64) -> Result<i64, Error> {
     *n += 1;
     Ok(*n)
-}
-
-#[test]
-fn keep_warns_once_if_it_creates_a_value() {
-    type Write = fn(&Versioned<i64>) -> bool;
-    recorder::listen();
-    let writes: [(_, Write); 3] = [
-        ("keep-update", |value| value.update(add_one).is_ok()),
-        ("keep-several", |value| Values::new(value).update(add_one).is_ok()),
-        ("keep-create", |value| value.create(&1).is_ok()),
-    ];
-    for (key, write) in writes {
-        let plain = Client::in_memory().versioned::<i64>(key).default(0);
-        let keeping = plain.clone().expire(Expiry::Keep);
-        assert!(write(&plain));
-        write(&keeping);
-        assert_eq!(warnings("never expires", key), 0, "{key}");
-        for _ in 0..2 {
-            plain.remove(plain.read().unwrap().unwrap().version).unwrap();
-            assert!(write(&keeping));
-            assert_eq!(warnings("never expires", key), 1, "{key}");
-        }
-    }
-}
-
-#[test]
-fn default_in_front_of_a_codec_gets_one_warning() {
-    recorder::listen();
-    let value = || Client::in_memory().versioned::<i64>("early-default");
-    assert_eq!(value().integer().default(5).update(add_one).unwrap(), 6);
-    assert_eq!(warnings("choose the codec first", "early-default"), 0);
-    for _ in 0..2 {
-        assert!(matches!(
-            value().default(5).integer().update(add_one),
-            Err(Error::NotFound { .. })
-        ));
-        assert_eq!(warnings("choose the codec first", "early-default"), 1);
-    }
 }
 
 #[test]

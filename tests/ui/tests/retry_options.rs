@@ -33,7 +33,7 @@ impl Service {
         key = format!("stock:{sku}"),
         max_attempts = 8 + 8,
         timeout = 0.5,
-        expire = Expiry::Keep,
+        expire = Expiry::Persist,
         codec = text,
         using = self.blocking,
         or_else = |error| Some(error.to_string()),

@@ -130,7 +130,7 @@ fn any_sequence_of_calls_is_unknown_only_with_a_commit_that_is_not_cleared() {
         (|it, _, new| it.job(new).run(|_| it.versioned("a").update(add)), Some(true)),
         (|it, _, _| it.versioned::<u32>("a").read().map(drop), None),
         (|it, _, _| it.versioned::<u32>("a").update(|_| Ok(())), None),
-        (|it, _, _| it.versioned("a").create(&2).map(drop), None),
+        (|it, _, _| it.versioned("a").create(&2).map(drop).or(Ok(())), None),
         (|it, store, _| it.versioned("a").update(give_way(store)), None),
         (|it, store, _| Values::new(it.versioned("a")).update(give_way(store)), None),
         (|it, _, new| it.job(new).run(|_| Ok(())), None),

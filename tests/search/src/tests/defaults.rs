@@ -53,12 +53,13 @@ fn assert_safe(scenario: &Scenario) {
     assert_eq!(control.verdict, Verdict::Unsafe, "{scenario:?}");
 }
 
+/// Has a timeout, without which it would outlast a pause.
 async fn increment(client: &Client) -> Result<(), Error> {
     let add = |count: &mut i64| {
         *count += 1;
         Ok(())
     };
-    client.versioned::<i64>("value").default(0).update(add).await
+    client.versioned::<i64>("value").default(0).timeout(ms(5_000)).update(add).await
 }
 
 /// Returns the time that 100 locks and updates take.
