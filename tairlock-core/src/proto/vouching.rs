@@ -337,6 +337,20 @@ mod tests {
     }
 
     #[test]
+    fn replica_that_any_sentinel_knows_is_known() {
+        for counts in (0..27).map(|it| [it % 3, it / 3 % 3, it / 9]) {
+            let mut vouching = Vouching::new(["a", "b", "c"].map(String::from).into());
+            let request = vouching.request();
+            assert_eq!(vouching.known_replicas(), u32::MAX);
+            for (index, replicas) in counts.into_iter().enumerate() {
+                let Heard(at, testimony) = names(1, 4, None) else { unreachable!() };
+                vouching.on_answer(index, request, Heard(at, Testimony { replicas, ..testimony }));
+            }
+            assert_eq!(Some(vouching.known_replicas()), counts.into_iter().max());
+        }
+    }
+
+    #[test]
     fn silent_replica_is_excused_only_if_none_can_promote_it() {
         let write = PartlyConfirmed { has_silent: true, ..write() };
         let mut answers = vec![names(1, 4, None); 3];

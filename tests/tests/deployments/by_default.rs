@@ -126,7 +126,9 @@ fn write_fails_or_survives_the_failover(driver: &dyn Driver) {
 fn replica_that_attaches_to_an_idle_client_is_awaited(driver: &dyn Driver) {
     for is_promoted in [false, true] {
         let primary = Server::valkey9().start().expect("a server");
-        let client = client(driver, primary.url());
+        let [client, writer] = [(); 2].map(|()| client(driver, primary.url()));
+        let timed = writer.value(&ValueOptions { timeout: Duration::from_secs(1), ..value() });
+        timed.create(b"").expect("a value");
         grant(&*client, "k");
         let replica = Server::valkey9().replica_of(&primary).start().expect("a replica");
         wait_until("a replica in sync", || {
@@ -141,7 +143,13 @@ fn replica_that_attaches_to_an_idle_client_is_awaited(driver: &dyn Driver) {
             replica.pause();
         }
         stay_idle();
-        refusal(&*client, "k", 1);
+        // The first call of each client is executed before it learns of the replica.
+        let error = client.acquire(&LockOptions::new("k").ttl(600_000)).map(drop);
+        std::assert_matches!(error, Err(Error::NotReplicated { required: 1, .. }));
+        wait_until("the release", || !send::<bool>(&primary, "EXISTS k"));
+        let error = timed.update(&mut push).expect_err("no confirmation");
+        let is_stored = timed.read().expect("a read").expect("a value").value == b"x";
+        assert!(!is_stored || matches!(error, Error::MaybeCommitted { .. }), "{error}");
     }
 }
 

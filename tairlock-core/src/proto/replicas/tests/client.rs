@@ -61,6 +61,10 @@ struct Task {
     job: Option<Job>,
     /// The request under way, and the time at which it was sent.
     sent: Option<(Request, Millis)>,
+    /// The answers to the questions that precede its `WAIT`, which the server gives at once.
+    early: Option<(Vec<Link>, Option<Look>)>,
+    /// Whether the last list of replicas is older than its `WAIT`.
+    has_early_list: bool,
     written_at: Millis,
     /// The replicas that have acknowledged the job's write in time, and at all.
     timely: Set,
@@ -116,6 +120,15 @@ impl Client {
         let number = usize::from(self.tasks[0].due != Some(world.now));
         if self.connection.is_some_and(|(of, started, _)| world.primaries[of].started != started) {
             self.disconnect();
+        }
+        if world.now < world.down_until {
+            self.disconnect();
+            self.tasks[number].due = match number {
+                0 => Some(world.down_until),
+                _ => self.machine.next_duty(self.record(), at(world.now)).map(|_| world.now + 500),
+            };
+            self.deadline = None;
+            return;
         }
         let mut task = std::mem::take(&mut self.tasks[number]);
         task.due = Some(world.now + ROUND_TRIP);
@@ -194,6 +207,10 @@ impl Client {
                 if matches!(wait.order, Order::WaitLast { has_barrier: true, .. }) {
                     (world.primaries[of].written_at, task.written_at) = (now, now);
                 }
+                if let Order::WaitLast { look, .. } = wait.order {
+                    let look = look.map(|_| self.look(false, now, world));
+                    task.early = Some((world.listing(of, false).links, look));
+                }
                 if world.acks(of, task.written_at) < wait.awaited {
                     task.due = Some(now + ROUND_TRIP + millis(Timestamp::default() + wait.limit));
                 }
@@ -258,13 +275,12 @@ impl Client {
                 if world.now <= task.written_at + 1_100 {
                     task.timely = task.acked;
                 }
-                let mut links = world.listing(of, false).links;
+                let late = || (world.listing(of, false).links, None);
+                let (mut links, look) = task.early.take().unwrap_or_else(late);
                 links.retain(|it| it.offset > 0);
-                acks.links = lists.then_some(links);
-                if let Order::WaitLast { look, has_barrier } = order {
-                    acks.look = look.map(|_| self.look(false, world.now, world));
-                    acks.has_written = has_barrier;
-                }
+                (acks.links, acks.look) = (lists.then_some(links), look);
+                acks.has_written = matches!(order, Order::WaitLast { has_barrier: true, .. });
+                task.has_early_list = lists && matches!(order, Order::WaitLast { .. });
                 Answer::Waited(Some(acks))
             }
             Request::Look(_) => Answer::Looked(Some(self.look(true, sent_at, world))),
@@ -284,6 +300,7 @@ impl Client {
                 Answer::Checked(is_in_office.then_some(()).ok_or(Shortfall::UnreachedPrimary))
             }
             Request::Vouch { replicas, .. } => {
+                assert!(!task.has_early_list, "a replica may have connected during the wait");
                 Answer::Vouched(world.vouch(&replicas).ok_or(Shortfall::UnlinkedReplica))
             }
         }

@@ -54,6 +54,8 @@ struct Judges {
     first_refusals: Vec<Option<(usize, Millis)>>,
     /// The times of the refusals of clients that store, since then.
     refusals: Vec<(usize, Millis)>,
+    /// Whether each client has had a write confirmed after a whole period of refusals, since then.
+    has_resumed: Vec<bool>,
     /// The last time at which a replica that has ever had a link was not in time.
     missed_at: Millis,
     outcome: Outcome,
@@ -69,6 +71,7 @@ impl History {
             departed_at: 0,
             first_refusals: vec![None; clients.len()],
             refusals: Vec::new(),
+            has_resumed: vec![false; clients.len()],
             missed_at: 0,
             outcome: Outcome::default(),
         };
@@ -126,10 +129,15 @@ impl Judges {
             _ => {}
         }
         // A late replica is missed once it has loaded its copy.
-        let loads = if matches!(event, Event::ConnectLate(_)) { LAG } else { 0 };
+        let loads = match event {
+            Event::ConnectLate(_) => LAG,
+            Event::Outage(seconds) => seconds * 1_000,
+            _ => 0,
+        };
         self.departed_at = self.departed_at.max(time + loads);
         self.first_refusals.fill(None);
         self.refusals.clear();
+        self.has_resumed.fill(false);
     }
 
     fn on_report(&mut self, history: &History, client: usize, report: Report, world: &World) {
@@ -144,6 +152,8 @@ impl Judges {
                 None
             }
             Report::Confirmed(0, acked) => {
+                self.has_resumed[client] |= self.first_refusals[client]
+                    .is_some_and(|(_, first)| now + SLACK > first + PERIOD);
                 let is_lost = world.promotion.is_some() && client == 0;
                 self.outcome.lost += u32::from(is_lost);
                 let is_unsafe =
@@ -155,8 +165,12 @@ impl Judges {
                 self.outcome.refusals = Some((first, second, cause));
                 self.outcome.protected +=
                     u32::from(self.is_covered(program, client, world.in_time(0), world));
+                // Another client's text replaces the copy of one that only reads.
+                let keeps_its_number = !program.is_short && program.access != Access::Reads;
                 if written_at >= self.departed_at && self.is_overdue(history, client, of, world) {
                     Some("a pause outlasts its bound")
+                } else if self.has_resumed[client] && of == 0 && keeps_its_number {
+                    Some("a pause that has ended refuses a write")
                 } else {
                     (now > self.missed_at + SLACK && program.confirm.is_automatic())
                         .then_some("writes pause although no replica is missing")

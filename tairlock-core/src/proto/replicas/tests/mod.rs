@@ -81,11 +81,14 @@ fn generated(seed: u64) -> History {
         let departures =
             [Kill(at), Freeze(at), Lag(at), CrashLoop(at), Promote(at, below(70) as u64)];
         let arrivals = [Thaw(at), Connect(at, 1), Connect(at, 25), ConnectLate(at), Replace(at)];
-        let others = [Backup, Snapshot, Restart, Restore, Kill(at)];
-        (second, [departures, arrivals, others][below(3)][below(5)])
+        let others = [Backup, Snapshot, Restart, Restore, Kill(at), Outage(9)];
+        let kind = [&departures[..], &arrivals, &others][below(3)];
+        (second, kind[below(kind.len())])
     });
     let events: Vec<_> = events.collect();
-    History { is_hidden: below(3) == 0, ..of(replicas, &programs, &events, second + 150) }
+    let (is_hidden, has_sentinels) =
+        [(true, false), (false, true), (false, false)][below(4).min(2)];
+    History { is_hidden, has_sentinels, ..of(replicas, &programs, &events, second + 150) }
 }
 
 #[test]

@@ -40,6 +40,8 @@ pub(super) enum Event {
     ConnectLate(usize),
     /// It gets another address, and connects.
     Replace(usize),
+    /// No client reaches the server for this number of seconds.
+    Outage(u64),
     Backup,
     Snapshot,
     /// The primary restarts from its append-only file.
@@ -78,6 +80,7 @@ pub(super) struct Primary {
 #[derive(Default)]
 pub(super) struct World {
     pub(super) now: Millis,
+    pub(super) down_until: Millis,
     pub(super) primaries: Vec<Primary>,
     replicas: [Replica; REPLICAS],
     /// The text that each replica had when it last kept up.
@@ -134,6 +137,7 @@ impl World {
             self.copies[at].clone_from(&self.primaries[0].text);
         }
         match event {
+            Event::Outage(seconds) => self.down_until = self.now + seconds * 1_000,
             Event::Backup => self.open_link(self.endpoint(), false),
             Event::Snapshot => self.primaries[0].snapshot = self.primaries[0].text.clone(),
             Event::Restart | Event::Restore => self.restart(event == Event::Restore),
