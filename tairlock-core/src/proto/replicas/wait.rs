@@ -369,10 +369,10 @@ impl ReplicaWait {
         let period = replicas.period(record);
         let (needed, timeout) = (period.number.needed(), record.effective_timeout());
         let has_usual_time = self.until.since(self.began) >= timeout;
-        let has_timed_out = is_short
-            && self.is_last(now)
-            && self.request.awaited >= needed
-            && (has_usual_time || self.purpose == Purpose::Write);
+        // This also holds for a wait for fewer than are needed. Otherwise: a witness excuses a dead
+        // replica, the other one stays late, no clock starts, and the pause never ends.
+        let has_timed_out =
+            is_short && self.is_last(now) && (has_usual_time || self.purpose == Purpose::Write);
         let lacks_link = acked < needed && self.has_every_link(period.number.record());
         let limit = timeout + WAIT_OVERRUN + self.connection.round_trip.saturating_mul(2);
         self.evidence = Evidence {
@@ -433,8 +433,9 @@ impl ReplicaWait {
         match vouched {
             Ok(known) => return self.confirm_by_witness(replicas, acked, Some(known), now),
             Err(_) if acked < required => {}
-            // The replica that the sentinels reach may be just about to connect.
-            Err(Shortfall::UnlinkedReplica) if now < self.until => self.demand.0 = 1,
+            // The replica that the sentinels reach may be just about to connect, or late. Only a
+            // wait for it that times out starts the clock of a missing one.
+            Err(Shortfall::UnlinkedReplica) if now < self.until => self.demand.0 = acked + 1,
             Err(refusal) => {
                 let all = self.all(replicas);
                 return Next::Done(self.refused(replicas, (all, refusal), now));

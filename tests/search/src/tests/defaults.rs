@@ -132,15 +132,15 @@ fn old_connections_that_outlast_the_grace_period_confirm_nothing() {
 /// A promoted replica needs no replica of its own, while waits on the old primary are under way.
 #[test]
 fn number_of_the_new_primary_confirms_nothing_on_the_old_one() {
-    for seed in 0..40 {
-        let delay = ms(2_000) + ms(130) * seed;
-        let kind = Kind::Failover(Cause::StalledReplication, delay, Fate::StaysOpen(500));
+    let causes = [Cause::StalledReplication, Cause::EarlyPromotion];
+    for (seed, cause) in (0..48).flat_map(|seed| causes.map(|cause| (seed, cause))) {
+        let kind = Kind::Failover(cause, ms(1_000) + ms(130) * seed, Fate::StaysOpen(300));
         for listed in
             variants(1, &[Trouble::new(kind, ONSET, LONG)]).filter(|it| !it.hides_replicas)
         {
-            let scenario =
-                Scenario { seed: seed.into(), has_spare_replicas: false, rate: 10, ..listed };
-            assert_eq!(Run::play(&scenario, ms(15_000)).danger(), None, "{scenario:?}");
+            let (seed, works) = (seed.into(), vec![Work::Update, Work::Lock]);
+            let scenario = Scenario { seed, has_spare_replicas: false, rate: 20, works, ..listed };
+            assert_eq!(Run::play(&scenario, ms(16_000)).danger(), None, "{scenario:?}");
         }
     }
 }

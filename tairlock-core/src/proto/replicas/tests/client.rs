@@ -300,7 +300,9 @@ impl Client {
                 Answer::Checked(is_in_office.then_some(()).ok_or(Shortfall::UnreachedPrimary))
             }
             Request::Vouch { replicas, .. } => {
-                assert!(!task.has_early_list, "a replica may have connected during the wait");
+                let needed = self.machine.remembered(self.record()).unwrap_or(0);
+                let is_complete = world.acks(of, task.written_at) >= needed;
+                assert!(is_complete || !task.has_early_list, "a replica may have connected since");
                 Answer::Vouched(world.vouch(&replicas).ok_or(Shortfall::UnlinkedReplica))
             }
         }

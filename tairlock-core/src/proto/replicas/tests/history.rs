@@ -165,8 +165,10 @@ impl Judges {
                 self.outcome.refusals = Some((first, second, cause));
                 self.outcome.protected +=
                     u32::from(self.is_covered(program, client, world.in_time(0), world));
-                // Another client's text replaces the copy of one that only reads.
-                let keeps_its_number = !program.is_short && program.access != Access::Reads;
+                // Another client's text replaces the copy of one that only reads, and a patient
+                // write may get a late acknowledgement before the pause has ended.
+                let keeps_its_number =
+                    !program.is_short && !program.is_patient && program.access != Access::Reads;
                 if written_at >= self.departed_at && self.is_overdue(history, client, of, world) {
                     Some("a pause outlasts its bound")
                 } else if self.has_resumed[client] && of == 0 && keeps_its_number {

@@ -325,6 +325,16 @@ fn sentinels_excuse_a_frozen_replica_like_a_dead_one() {
 }
 
 #[test]
+fn late_replica_beside_one_that_sentinels_excuse_causes_one_pause() {
+    for program in [BUSY, job(15)] {
+        let history = of(2, &[program], &[(50, Kill(1)), (60, Lag(0))], 400);
+        assert_resumes(&History { has_sentinels: true, ..history }, 115..=130);
+        let newcomer = of(2, &[program], &[(10, ConnectLate(2)), (60, Kill(1))], 400);
+        assert_resumes(&History { has_sentinels: true, ..newcomer }, 115..=130);
+    }
+}
+
+#[test]
 fn first_record_drops_a_presumed_replica_that_no_witness_knows() {
     let programs = [Program { from: 20, ..BUSY }];
     for (replicas, event, needed) in [(1, Connect(0, 1), "1 "), (2, Kill(1), "2 ")] {
