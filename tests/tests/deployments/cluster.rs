@@ -78,7 +78,8 @@ fn fence_and_value_share_the_slot_of_any_key(driver: &dyn Driver) {
         b"{}{a}",
         b"{:}:tairlock:fence:x",
     ];
-    let bytes = (0..=u8::MAX).map(|byte| vec![byte]);
+    // The key of a value may not end in a colon.
+    let bytes = (0..=u8::MAX).filter(|byte| *byte != b':').map(|byte| vec![byte]);
     let braced = (0..=u8::MAX).map(|byte| vec![b'{', byte, b'}', byte]);
     for key in odd.into_iter().map(<[u8]>::to_vec).chain(bytes).chain(braced) {
         let shown = key.escape_ascii().to_string();
