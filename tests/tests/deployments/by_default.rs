@@ -126,10 +126,15 @@ fn write_fails_or_survives_the_failover(driver: &dyn Driver) {
 fn replica_that_attaches_to_an_idle_client_is_awaited(driver: &dyn Driver) {
     for is_promoted in [false, true] {
         let primary = Server::valkey9().start().expect("a server");
-        let [client, writer] = [(); 2].map(|()| client(driver, primary.url()));
-        let timed = writer.value(&ValueOptions { timeout: Duration::from_secs(1), ..value() });
-        timed.create(b"").expect("a value");
-        grant(&*client, "k");
+        let clients = [(); 4].map(|()| client(driver, primary.url()));
+        let client = &clients[3];
+        let values = [0, 1, 2].map(|at| {
+            let options = ValueOptions::new(format!("v{at}"));
+            let value =
+                clients[at].value(&ValueOptions { timeout: Duration::from_secs(1), ..options });
+            (value.create(b"").expect("a value"), value)
+        });
+        grant(&**client, "k");
         let replica = Server::valkey9().replica_of(&primary).start().expect("a replica");
         wait_until("a replica in sync", || {
             send::<()>(&primary, "PUBLISH in-sync now");
@@ -147,9 +152,16 @@ fn replica_that_attaches_to_an_idle_client_is_awaited(driver: &dyn Driver) {
         let error = client.acquire(&LockOptions::new("k").ttl(600_000)).map(drop);
         std::assert_matches!(error, Err(Error::NotReplicated { required: 1, .. }));
         wait_until("the release", || !send::<bool>(&primary, "EXISTS k"));
-        let error = timed.update(&mut push).expect_err("no confirmation");
-        let is_stored = timed.read().expect("a read").expect("a value").value == b"x";
-        assert!(!is_stored || matches!(error, Error::MaybeCommitted { .. }), "{error}");
+        for (at, (version, value)) in values.iter().enumerate() {
+            let written = match at {
+                0 => value.update(&mut push),
+                1 => value.overwrite(b"x").map(drop),
+                _ => value.remove(*version),
+            };
+            let error = written.expect_err("no confirmation");
+            let is_kept = value.read().expect("a read").is_some_and(|it| it.version == *version);
+            assert!(is_kept || matches!(error, Error::MaybeCommitted { .. }), "{at}: {error}");
+        }
     }
 }
 

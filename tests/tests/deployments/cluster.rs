@@ -78,10 +78,11 @@ fn fence_and_value_share_the_slot_of_any_key(driver: &dyn Driver) {
         b"{}{a}",
         b"{:}:tairlock:fence:x",
     ];
-    // The key of a value may not end in a colon.
-    let bytes = (0..=u8::MAX).filter(|byte| *byte != b':').map(|byte| vec![byte]);
+    let bytes = (0..=u8::MAX).map(|byte| vec![byte]);
     let braced = (0..=u8::MAX).map(|byte| vec![b'{', byte, b'}', byte]);
-    for key in odd.into_iter().map(<[u8]>::to_vec).chain(bytes).chain(braced) {
+    let keys = odd.into_iter().map(<[u8]>::to_vec).chain(bytes).chain(braced);
+    // The key of a value may not end in a colon.
+    for key in keys.filter(|key| !key.ends_with(b":")) {
         let shown = key.escape_ascii().to_string();
         let first = take(&*client, &LockOptions::new(&key).fenced());
         let fence = first.fence().expect("a fence");

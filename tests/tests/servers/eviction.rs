@@ -180,19 +180,22 @@ fn evicted_lock_gets_no_second_holder(driver: &dyn Driver) {
     }
 }
 
+/// A real eviction would also fill the server for a moment, whose own error would hide a grant.
 fn waiter_gets_no_evicted_lock(driver: &dyn Driver) {
-    let server = server("volatile-lru");
-    let [holder, waiter] = [(); 2].map(|()| patient_client_at(driver, server.url()));
-    let _guard = take(&*holder, &lock("k"));
-    thread::scope(|scope| {
-        let waiting = scope.spawn(|| waiter.acquire(&lock("k").wait(10_000)).map(drop));
-        wait_until("a waiter", || holder.waiters(b"k").is_ok_and(|count| count == 1));
-        server.evict_all();
-        let error = waiting.join().expect("no panic").expect_err("a refusal");
-        // It is doubted, or for a moment the server is really full.
-        let kind = error.backend_error().map(tairlock::BackendError::kind);
-        assert_eq!(kind, Some(BackendErrorKind::OutOfMemory), "{error}");
-    });
+    for part in [lock("k").part, Part::Write, Part::Permits { of: 1, count: 1 }] {
+        let server = server("volatile-lru");
+        let proxy = Proxy::start(server.addr()).expect("a proxy");
+        let [holder, waiter] = [server.url(), proxy.url()].map(|it| patient_client_at(driver, it));
+        let _guard = take(&*holder, &lock("k").part(part));
+        thread::scope(|scope| {
+            let waiting =
+                scope.spawn(|| waiter.acquire(&lock("k").part(part).wait(4_000)).map(drop));
+            wait_until("a waiter", || holder.waiters(b"k").is_ok_and(|count| count == 1));
+            proxy.always("INFO stats", Fault::Answer(b"$17\r\nevicted_keys:99\r\n\r\n".to_vec()));
+            redis::cmd("DEL").arg("k").exec(&mut server.cli()).expect("DEL");
+            assert_refused(waiting.join().expect("no panic"), "holder");
+        });
+    }
 }
 
 /// With 20 GB free, an answer is trusted for a second, so this acquire asks nothing itself.
@@ -310,6 +313,11 @@ fn only_an_update_that_creates_a_lasting_value_is_refused() {
     assert!(matches!(missing, Err(Error::NotFound { .. })), "{missing:?}");
     one.update_option(|_| Ok::<_, Error>(())).expect("an update that creates nothing");
     assert_refused(one.update_option(|it| Ok::<_, Error>(it.replace(1))), "must last");
+    let optional = tairlock_sync::Values::new(vec![one.optional(), other.optional()]);
+    optional.update(|_| Ok::<_, Error>(())).expect("an update that creates nothing");
+    for at in 0..2 {
+        assert_refused(optional.update(|all| Ok::<_, Error>(all[at].replace(1))), "must last");
+    }
     let both = tairlock_sync::Values::new(vec![one, other]);
     let missing = both.update(|_| Ok::<_, Error>(()));
     assert!(matches!(missing, Err(Error::NotFound { .. })), "{missing:?}");

@@ -339,3 +339,34 @@ async fn cancelled_function_is_named_once_a_minute() {
     _ = timeout(secs(3), change_plan(store.client())).await;
     log.assert(&["change_plan"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn loss_of_any_enclosing_lock_ends_the_work_and_the_locks_inside_linger() {
+    #[distributed_lock(key = key, using = client)]
+    async fn locked(client: Client, key: &str, body: Call) -> Outcome {
+        body.await
+    }
+    let forms = |lost| [(lost, false, false), (lost, true, false), (lost, true, true)];
+    for (lost, is_run, hangs_up) in ["a", "b", "c"].into_iter().flat_map(forms) {
+        let (store, ends) = (TestStore::with_tokio_time(), Runs::default());
+        let (client, counted) = (store.client(), ends.clone());
+        let guarded = async move {
+            let _guard = client.lock("guard").acquire().await?;
+            if is_run { plain(client, WORK, counted).await } else { work(WORK, counted).await }
+        };
+        let wrap = |body, key| locked(store.client(), key, body).boxed();
+        let caller = spawn(["c", "b", "a"].into_iter().fold(guarded.boxed(), wrap));
+        sleep(secs(1)).await;
+        if hangs_up {
+            caller.abort();
+            sleep(secs(5)).await;
+        }
+        store.lose(lost, LossReason::Expired);
+        sleep(secs(1)).await;
+        store.assert_held("guard");
+        sleep(secs(2)).await;
+        store.assert_all_released();
+        sleep(WORK).await;
+        assert_eq!(ends.count(), 0, "{lost}, {is_run}, {hangs_up}");
+    }
+}

@@ -228,3 +228,18 @@ fn rows() -> Vec<(&'static str, Outcome, Outcome)> {
         row!(UNSEEN, "two entries of a map swap, beside a flattened one", &[r#"!"a":1"#], RecipeAndMap, r#"{"a":1,"b":2,"a":1,"b":2}"#, |it| it.limits.extend([("a".into(), 2), ("b".into(), 1)])),
     ]
 }
+
+#[test]
+fn field_that_only_other_entries_read_is_lost_at_any_place_in_a_list() {
+    let entries = [
+        r#"{"is":"Charge","cents":1,"unit":"Active"}"#,
+        r#"{"is":"Refund","sum":1}"#,
+        r#"{"is":"Void","unit":"Active"}"#,
+    ];
+    for list in (0..81).map(|it| [1, 3, 9, 27].map(|digit| entries[it / digit % 3])) {
+        let stored = format!(r#"{{"cents":5,"part":[{}]}}"#, list.join(","));
+        let (found, _) =
+            outcome::<Has<Vec<Booking>>>(&[r#""cents":6"#], stored, |it| it.cents += 1);
+        assert_eq!(found, if list.contains(&entries[2]) { Refused } else { Right }, "{list:?}");
+    }
+}

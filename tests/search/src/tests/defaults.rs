@@ -124,8 +124,13 @@ fn old_connections_that_outlast_the_grace_period_confirm_nothing() {
     // The address moves early, or at any time between the last probe and the end of the period.
     for delay in (1..8).map(|it| DEFAULT_GRACE - ms(300) * it).chain([ms(3_000)]) {
         let kind = Kind::Failover(Cause::EarlyPromotion, delay, Fate::StaysOpen(1_000));
-        let troubles = [Trouble::new(kind, ONSET, LONG)];
-        variants(1, &troubles).filter(|it| !it.hides_replicas).for_each(|it| assert_safe(&it));
+        for mut scenario in variants(1, &[Trouble::new(kind, ONSET, LONG)]) {
+            // Without a replication ID, old connections can read stale data, as the manual says.
+            if scenario.hides_replicas {
+                scenario.works = vec![Work::SharedLock, Work::Update, Work::Payment];
+            }
+            assert_safe(&scenario);
+        }
     }
 }
 

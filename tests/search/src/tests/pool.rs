@@ -205,7 +205,7 @@ fn connections_of_a_burst_close_in_a_pause_or_after_an_idle_minute() {
                 with(|it| it.open_sockets())
             };
             // Whatever closes them must do so again after each earlier burst.
-            for _ in 0..if is_pause { 1 } else { 3 } {
+            for round in 0..if is_pause { 1 } else { 2 } {
                 for _ in 0..3 {
                     acquire_after(&client, every(200)).await;
                 }
@@ -216,7 +216,9 @@ fn connections_of_a_burst_close_in_a_pause_or_after_an_idle_minute() {
                     // The lease manager opens its own connection, to release the token once more.
                     assert_eq!(open(10).await, burst - 7 + 1, "one of eight stays");
                 } else {
-                    assert_eq!([open(58_000).await, open(3_000).await], [burst, 2]);
+                    // From the second round on, the connection for releases has been idle too.
+                    let left = if round == 0 { burst - 8 } else { burst - 9 };
+                    assert_eq!([open(58_000).await, open(3_000).await], [burst, left]);
                     _ = client.lock("job").try_acquire().await.unwrap().unwrap();
                 }
             }

@@ -14,10 +14,11 @@ use self::{
     world::{Event, Event::*, REPLICAS},
 };
 use super::{
+    Look, Replicas,
     listing::{Counters, Listing},
     record::Record,
 };
-use crate::{Confirm, token::random::SplitMix64};
+use crate::{Confirm, proto::Replication, time::Timestamp, token::random::SplitMix64};
 
 const fn service(every: u64) -> Program {
     Program {
@@ -348,5 +349,49 @@ fn pause_names_the_replica_the_time_and_the_way_out() {
     let (.., cause) = of(2, &[BUSY], &[(10, Kill(0))], 23).play().refusals.unwrap();
     for part in ["the replica replica:1 is missing", "up to 48 s", "`Confirm::none()`"] {
         assert!(cause.to_string().contains(part), "{cause}");
+    }
+}
+
+#[test]
+fn watch_that_an_outage_has_ended_begins_again_with_the_next_write() {
+    for (loss, at) in [Lag(0), Freeze(0), Kill(0)].into_iter().flat_map(|it| [(it, 135), (it, 160)])
+    {
+        let history = of(1, &[service(130)], &[(100, loss), (at, Outage(9))], 700);
+        assert_resumes(&hidden(history), 130..=270);
+    }
+}
+
+/// Returns a look at this `second`, which finds this number of replicas, listed and stored.
+fn look(second: u64, replicas: u32) -> Look {
+    Look {
+        at: Timestamp::default() + Duration::from_secs(second),
+        listing: Some(Listing::simulated(replicas, replicas.into())),
+        text: Some(if replicas == 0 { String::new() } else { format!("{replicas} - - - - -") }),
+        server_time: Some(Duration::from_secs(second)),
+        is_whole: true,
+    }
+}
+
+#[test]
+fn look_that_is_overtaken_by_a_later_one_changes_nothing() {
+    for (earlier, later) in (0..9).map(|it| (it / 3, it % 3)) {
+        let mut machine = Replicas::new(false);
+        machine.on_look(Confirm::AUTOMATIC, look(2, later));
+        let needed = machine.remembered(Confirm::AUTOMATIC);
+        machine.on_look(Confirm::AUTOMATIC, look(1, earlier));
+        assert_eq!(machine.remembered(Confirm::AUTOMATIC), needed, "{earlier}, {later}");
+    }
+}
+
+#[test]
+fn server_that_can_confirm_again_is_watched_for_replicas_again() {
+    let listings = [None, Some(Listing::simulated(0, 0)), Some(Listing::simulated(1, 1))];
+    for (listing, can_repair) in listings.iter().flat_map(|it| [(it, false), (it, true)]) {
+        let mut machine = Replicas::new(false);
+        machine.on_unable(can_repair, listing.as_ref(), Timestamp::default());
+        machine.on_able();
+        machine.on_look(Confirm::AUTOMATIC, look(1, 0));
+        assert_eq!(machine.state(), Replication::Alone, "{listing:?}");
+        assert!(machine.is_look_due(look(2, 0).at), "{listing:?}");
     }
 }
