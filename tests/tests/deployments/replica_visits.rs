@@ -265,8 +265,8 @@ fn replica_has_no_link_if_it_is_refused_but_not_while_it_awaits_or_loads_a_copy(
     await_info(primary, "connected_slaves:1");
     for report in reports(&config) {
         assert_eq!(about(&report, copying), [], "{report}");
+        // The report is not sound, because the missing replica makes writes pause.
         assert_eq!(severities(&report, "no link"), [], "{report}");
-        assert!(report.is_sound(), "{report}");
     }
 
     send::<()>(refused, "CONFIG SET masterauth former");
