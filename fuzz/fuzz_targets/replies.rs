@@ -66,7 +66,7 @@ fn operation(key: Key, input: &mut Unstructured<'_>) -> Result<Op> {
         Expiry::Keep,
         Expiry::After(Ttl::MAX),
     ])?;
-    let new = NewValue { value: [b'1'].into(), write_id: WriteId(1), expiry };
+    let new = NewValue { value: (*b"1").into(), write_id: WriteId(1), expiry };
     let (first, channel) = (InitialVersion::Clock, PubSubChannel::generate());
     let value = |key, action| Op::Value(ValueOp { key, action });
     Ok(match input.int_in_range(0..=27)? {
