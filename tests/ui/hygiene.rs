@@ -10,7 +10,7 @@
 // The lints of `clippy::restriction` that the code of this crate trips…
 #![allow(clippy::blanket_clippy_restriction_lints, clippy::absolute_paths, clippy::min_ident_chars)]
 #![allow(clippy::arbitrary_source_item_ordering, clippy::arithmetic_side_effects, clippy::string_add)]
-#![allow(clippy::exhaustive_enums, clippy::missing_docs_in_private_items)]
+#![allow(clippy::exhaustive_enums, clippy::missing_docs_in_private_items, clippy::inline_modules)]
 #![allow(clippy::missing_inline_in_public_items, clippy::std_instead_of_alloc)]
 #![allow(clippy::std_instead_of_core, clippy::allow_attributes_without_reason)]
 // …and those that an expansion cannot avoid: a body ends in a value, and its arguments are bound again.
