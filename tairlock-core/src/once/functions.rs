@@ -4,9 +4,12 @@
 //! would therefore return the result of `Mail::send`, and send nothing. But a function that has
 //! moved is never twice in one program.
 
-use std::{collections::HashMap, ptr, sync::Mutex};
+use std::{collections::HashMap, ptr};
 
-use crate::{ConfigError, Key, sync::lock_ignoring_poison};
+use crate::{
+    ConfigError, Key,
+    sync::{Mutex, lock_ignoring_poison},
+};
 
 /// A function with `#[run_once]` that states no `name`. Each has its own `static`.
 #[derive(Debug)]
