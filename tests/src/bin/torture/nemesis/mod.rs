@@ -164,6 +164,10 @@ impl Nemesis {
     /// Ends all faults, and waits until the servers are one deployment again.
     fn heal(&mut self) -> Result<(), Error> {
         self.repair_due(Nanos::MAX)?;
+        // A replica's link that a silent network has met stays dead until `repl-timeout`.
+        for server in self.servers.servers() {
+            cmd("CLIENT").arg(("KILL", "TYPE", "master")).exec(&mut server.cli())?;
+        }
         self.servers.await_whole()?;
         self.record_promotions()
     }
