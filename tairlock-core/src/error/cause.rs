@@ -13,9 +13,9 @@ pub(crate) enum Cause {
     TooFewReplicas,
     /// The server refuses writes, because it cannot save its data.
     CannotSave,
-    /// A grant has found a lock free that the server may have evicted, and that doubt has this time
-    /// `left`. With `is_watch`, it is only that of a new client.
-    Evicted { left: Duration, is_watch: bool },
+    /// A grant has found a lock free that the server may have evicted or lost in a restart, and that
+    /// doubt has this time `left`. With `is_watch`, it is only that of a new client.
+    MayBeHeld { left: Duration, is_watch: bool },
     /// The server has no append-only file to wait for.
     NoAppendOnly,
     /// The node `to` serves the slot, or will do so when it has moved.

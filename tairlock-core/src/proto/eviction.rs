@@ -1,9 +1,10 @@
-//! [`Eviction`]: which missing keys may be created on a server that can evict.
+//! [`Eviction`]: which missing keys may be created on a server that can evict, or has restarted empty.
 //!
 //! 1. What must last is not created where the server's settings could evict it.
 //! 2. What expires anyway is doubted for its lifetime after the count of evictions has changed.
 //! 3. An answer is trusted for as long as the server's free memory cannot have filled.
 //! 4. A new client takes the count as old, but first watches a nearly full server that has evicted.
+//! 5. A lock is also doubted for its TTL after a known server has restarted empty.
 
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,9 @@ const FIRST_WATCH: Duration = Duration::from_secs(2);
 
 /// The time after an eviction in which the next is expected, and the longest doubt of a value.
 const AFTERMATH: Duration = Duration::from_secs(60);
+
+/// The most by which a server's uptime, which it counts in whole seconds, differs from the truth.
+const UPTIME_ERROR: Duration = Duration::from_secs(1);
 
 /// The keys that a full server evicts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +110,10 @@ pub struct Eviction {
     evicted_at: Option<Timestamp>,
     /// The end of [`FIRST_WATCH`].
     watched_until: Timestamp,
+    /// The time of the first answer since the last restart that this client has noticed.
+    known_since: Option<Timestamp>,
+    /// The latest time at which that restart can have happened.
+    restarted_at: Option<Timestamp>,
     is_announced: bool,
 }
 
@@ -191,6 +199,7 @@ impl Eviction {
         now: Timestamp,
     ) {
         self.knows_question = true;
+        self.known_since.get_or_insert(now);
         let count = |report: &Option<EvictionReport>| report.as_ref().map_or(0, |it| it.evicted);
         // Connections keep no order among each other.
         if Some(asked_at) < self.asked_at && count(&report) <= count(&self.report) {
@@ -208,7 +217,11 @@ impl Eviction {
                 }
                 // Between two servers that refuse writes when full, only a failover changes the count.
                 let is_safe = |it: &EvictionReport| Victims::of_policy(&it.policy) == Victims::None;
-                let has_changed = next.evicted > 0 && next.evicted != last.evicted;
+                // If a count of 0 never counted: a full server evicts a held lock and fails over, and
+                // its replica, which has evicted nothing itself, grants that lock.
+                let was_evicting = last.victims() != Victims::None && last.is_nearly_full();
+                let has_changed =
+                    next.evicted != last.evicted && (next.evicted > 0 || was_evicting);
                 if has_changed && !(is_safe(last) && is_safe(next)) {
                     self.evicted_at = Some(now);
                 }
@@ -218,6 +231,19 @@ impl Eviction {
         self.victims = report.as_ref().map(EvictionReport::victims);
         self.report = report;
         self.asked_at = self.asked_at.max(Some(asked_at));
+    }
+
+    /// Takes the `uptime` of a process that has started without data, for which a question was sent
+    /// at `asked_at`.
+    ///
+    /// Only a process that is younger than this client's first answer has replaced one with locks.
+    /// If every young one counted, each new server would refuse its first locks.
+    pub fn on_empty_start(&mut self, uptime: Duration, asked_at: Timestamp, now: Timestamp) {
+        let oldest = uptime.saturating_add(UPTIME_ERROR);
+        if self.known_since.is_some_and(|since| asked_at.since(since) > oldest) {
+            self.known_since = Some(now);
+            self.restarted_at = Some(now - uptime.saturating_sub(UPTIME_ERROR));
+        }
     }
 
     /// Returns `true` the first time, so that a client warns once.
@@ -231,8 +257,12 @@ impl Eviction {
     /// Checks that the key which is `missing` may be created.
     ///
     /// # Errors
-    /// [`BackendErrorKind::OutOfMemory`], because such a server counts as full.
+    /// [`BackendErrorKind::OutOfMemory`], because such a server counts as full, or
+    /// [`BackendErrorKind::NotReady`] after a restart.
     pub fn check(&self, missing: Missing, now: Timestamp) -> Result<(), BackendError> {
+        if let Missing::Lock(ttl) = missing {
+            self.check_restart(ttl, now)?;
+        }
         let Some(report) = &self.report else { return Ok(()) };
         let (takes_all, mut cause) = (self.victims == Some(Victims::All), None);
         let danger = match missing {
@@ -243,7 +273,7 @@ impl Eviction {
                 if left.is_zero() {
                     return Ok(());
                 }
-                cause = Some(Cause::Evicted { left, is_watch: doubt.is_zero() });
+                cause = Some(Cause::MayBeHeld { left, is_watch: doubt.is_zero() });
                 "has evicted keys, so a free lock may still have a holder for one TTL"
             }
             _ if !self.can_evict() => return Ok(()),
@@ -275,6 +305,22 @@ impl Eviction {
             };
         let error = BackendError::new(BackendErrorKind::OutOfMemory, text);
         Err(error.with_cause(cause).with_hint(remedy))
+    }
+
+    /// Checks that the holders of the locks which a restart has lost know of that loss.
+    ///
+    /// Otherwise: the server restarts empty, a waiter reconnects and gets the lock, and the holder
+    /// works on until its next renewal.
+    fn check_restart(&self, ttl: Duration, now: Timestamp) -> Result<(), BackendError> {
+        let left = self.restarted_at.map_or(Duration::ZERO, |at| (at + ttl).since(now));
+        if left.is_zero() {
+            return Ok(());
+        }
+        let text = "the server has restarted without its data, so a free lock may still have a \
+                    holder for one TTL";
+        Err(BackendError::new(BackendErrorKind::NotReady, text)
+            .with_cause(Some(Cause::MayBeHeld { left, is_watch: false }))
+            .with_hint("try again then; a server with `appendonly` keeps its locks"))
     }
 }
 

@@ -24,6 +24,7 @@ for_each_driver!(
     release_without_permission_is_an_error,
     restart_with_the_data_loses_no_lease,
     restart_without_the_data_loses_the_lease,
+    restart_without_the_data_gives_a_connected_rival_no_held_lock,
     primary_demoted_for_a_while_loses_no_lease,
     refused_release_is_retried,
     long_script_loses_no_lease,
@@ -191,15 +192,33 @@ fn restart_with_the_data_loses_no_lease(driver: &dyn Driver) {
 }
 
 fn restart_without_the_data_loses_the_lease(driver: &dyn Driver) {
-    let (mut server, client, guard) = held(driver);
+    let (mut server, _client, guard) = held(driver);
     server.kill();
     server.restart().expect("a server");
-    let next = take(&*client, &LockOptions::new("k").wait(10_000));
+    let next = take(&*client_at(driver, server.url()), &LockOptions::new("k").wait(10_000));
     drop(next);
     let lost = guard.lease().wait_lost(HANG_TIMEOUT).expect("lost");
     assert!(matches!(lost, LossReason::KeyMissing | LossReason::HeldByOther), "{lost:?}");
     assert!(!guard.lease().is_held());
     assert!(!matches!(guard.release(), Ok(ReleaseOutcome::Released)));
+}
+
+/// The rival got the lock at once, and the holder worked on until its next renewal.
+fn restart_without_the_data_gives_a_connected_rival_no_held_lock(driver: &dyn Driver) {
+    let mut server = Server::redis7().start().expect("a server");
+    let [holder, rival] = [(); 2].map(|()| client_at(driver, server.url()));
+    let lock = LockOptions::new("k").ttl(TTL_MS);
+    let guard = take(&*holder, &lock);
+    // The server counts its uptime in seconds, so it must be that much older than its successor.
+    assert_eq!(guard.lease().wait_lost(Duration::from_millis(2_500)), None);
+    server.restart_empty().expect("a server");
+    let long = LockOptions::new("long").ttl(600_000);
+    let error = rival.try_acquire(&long).map(drop).expect_err("it may have a holder");
+    assert!(error.is_transient() && error.to_string().contains("without its data"), "{error}");
+    let next = take(&*rival, &lock.wait(60_000));
+    assert!(!guard.lease().is_held(), "two holders");
+    assert_released(next);
+    assert_released(take(&*client_at(driver, server.url()), &long));
 }
 
 /// A replica without a primary: it keeps its data, and takes no writes.

@@ -103,7 +103,7 @@ fn body_runs_again_in_the_next_term() {
 fn observer_reports_an_outage_and_the_leader_after_it() {
     let drivers: [&dyn Driver; 2] = [&TokioDriver::default(), &BlockingDriver];
     for driver in drivers {
-        let mut server = Server::redis7().start().expect("a server");
+        let mut server = Server::redis7().config(["appendonly", "yes"]).start().expect("a server");
         let client = client_at(driver, server.url());
         let options = ElectionOptions { ttl: Duration::from_secs(60), ..ElectionOptions::new("k") };
         let mut changes = client.observe(&options).expect("an observer");

@@ -184,7 +184,7 @@ fn silent_server_costs_a_timeout_per_try(driver: &dyn Driver) {
 }
 
 fn restarted_server_is_used_again(driver: &dyn Driver) {
-    let mut server = Server::redis7().start().expect("a server");
+    let mut server = Server::redis7().config(["appendonly", "yes"]).start().expect("a server");
     let client = client_at(driver, server.url());
     drop(take(&*client, &LockOptions::new("k")));
     server.kill();

@@ -64,6 +64,13 @@ impl Endpoint {
         warning.into_iter().for_each(|it| self.warn_of_eviction(it));
     }
 
+    /// Takes the `reply` to a [`dialect::query_start`] that was sent at `asked_at`.
+    pub(super) fn on_start(&self, reply: Option<&Reply>, asked_at: Timestamp) {
+        if let Some(uptime) = dialect::parse_empty_start(reply) {
+            lock(&self.eviction).on_empty_start(uptime, asked_at, self.now());
+        }
+    }
+
     /// Notes that a proxy ends its connections at the question.
     pub(super) fn on_question_lost(&self) {
         self.warn_of_eviction(DENIED);

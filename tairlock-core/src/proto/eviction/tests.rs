@@ -116,6 +116,49 @@ fn shards_failovers_and_late_answers_are_no_evictions() {
 }
 
 #[test]
+fn count_that_a_failover_resets_is_doubted_only_on_a_full_server() {
+    let full = |evicted| EvictionReport { used: Some(2 * GB), ..volatile(evicted) };
+    let unlimited = |evicted| EvictionReport { limit: Some(0), ..volatile(evicted) };
+    for (before, after, expected) in [
+        (full(7), full(0), &["lock", "cart", "run"][..]),
+        (full(0), full(0), &["run"]),
+        (volatile(7), volatile(0), &["run"]),
+        (unlimited(7), unlimited(0), &[]),
+    ] {
+        let eviction = told(&[(0, before.clone()), (5_000, after)]);
+        assert_eq!(refused(&eviction, 5_000), expected, "{before:?}");
+    }
+}
+
+/// A server restarts empty at a random time, or never, and counts its uptime in whole seconds of its
+/// own clock. The client opens connections at random times after that.
+#[test]
+fn only_a_restart_after_the_first_answer_stops_locks_and_only_for_their_ttl() {
+    for seed in 0..2_000 {
+        let mut random = SplitMix64(seed);
+        let mut below = |bound: u64| random.next() % bound;
+        let (met, phase) = (20_000, below(1_000));
+        let has_restarted = below(2) == 0;
+        let started = if has_restarted { met + 2_100 + below(60_000) } else { met - below(3_000) };
+        let mut eviction = told(&[(met, report("noeviction", 0))]);
+        let mut now = started.max(met);
+        for _ in 0..10 {
+            let sent = now + below(3_000);
+            let answered = sent + below(50);
+            now = answered + below(50);
+            let uptime = (answered + phase) / 1_000 - (started + phase) / 1_000;
+            eviction.on_empty_start(Duration::from_secs(uptime), at(sent), at(now));
+            let refused = refused(&eviction, now);
+            if !has_restarted || now >= started + 12_100 {
+                assert!(refused.is_empty(), "seed {seed}: {refused:?}");
+            } else if now < started + 10_000 {
+                assert_eq!(refused, ["lock"], "seed {seed}");
+            }
+        }
+    }
+}
+
+#[test]
 fn server_is_asked_as_often_as_its_free_memory_can_fill() {
     for (reports, due, outdated) in [
         (vec![report("noeviction", 0)], 1_000, None),
