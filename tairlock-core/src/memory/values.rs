@@ -74,7 +74,9 @@ impl Store {
             }
             (ValueAction::Create { .. }, Some(held)) => Ok(Response::Current(held)),
             (ValueAction::Overwrite { new, .. }, Some(held)) => {
-                self.write(key, new, after(held.version)?, now)
+                let version = after(held.version)?;
+                self.check_expiry(key, &op.action, now)?;
+                self.write(key, new, version, now)
             }
             (ValueAction::Overwrite { new, .. }, None) if new.expiry == Expiry::Keep => {
                 Ok(Response::KeyMissing)
@@ -111,14 +113,16 @@ impl Store {
         self.keys.insert(key, Entry { value, expires: Timestamp::NEVER });
     }
 
-    /// Checks that `action` is no swap which would have to guess what becomes of an expiry.
+    /// Checks that `action` is no write which would have to guess what becomes of an expiry.
     pub(super) fn check_expiry(
         &self,
         key: &Key,
         action: &ValueAction,
         now: Timestamp,
     ) -> Result<(), BackendError> {
-        let ValueAction::Swap { new, .. } = action else { return Ok(()) };
+        let (ValueAction::Swap { new, .. } | ValueAction::Overwrite { new, .. }) = action else {
+            return Ok(());
+        };
         let expires = || self.expires(key, now).is_some_and(|at| at != Timestamp::NEVER);
         if new.expiry == Expiry::Unstated && expires() { Err(expiry_unstated(key)) } else { Ok(()) }
     }

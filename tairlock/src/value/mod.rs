@@ -247,9 +247,8 @@ impl<T> Versioned<T> {
 
     /// Writes `value` over any other versioned value, and returns its version, which is greater than the one before.
     ///
-    /// Changes that other clients made since the caller's last read are lost, and so is an expiry,
-    /// unless [`expire`](Self::expire) keeps it. A key of another type, such as a plain string, is
-    /// refused.
+    /// Changes that other clients made since the caller's last read are lost. A value that expires
+    /// needs [`expire`](Self::expire). A key of another type, such as a plain string, is refused.
     ///
     /// # Errors
     /// As [`compare_and_set`](Self::compare_and_set), without [`Error::Conflict`].

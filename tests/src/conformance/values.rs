@@ -159,18 +159,22 @@ pub(super) fn write_sets_its_expiry(context: ValueContext<'_>) {
             );
         }
     }
-    // Without `expire`, only `overwrite` may replace a value that expires.
+    // Without `expire`, nothing may replace a value that expires.
     let unstated = client.value(&context.value_options("k"));
-    for refused in [unstated.update(&mut change), unstated.compare_and_set(b"z", version).map(drop)]
-    {
+    for refused in [
+        unstated.update(&mut change),
+        unstated.compare_and_set(b"z", version).map(drop),
+        unstated.overwrite(b"y").map(drop),
+    ] {
         let error = refused.expect_err("it has an expiry").to_string();
         assert!(error.contains("`expire = keep`, `expire = persist`"), "{error}");
     }
     assert_eq!(read_existing(&*unstated).version, version);
     assert!(ttl() <= Duration::from_secs(60), "{:?}", ttl());
     assert!(unstated.compare_and_set(b"z", version - 1).expect_err("stale").is_conflict());
-    unstated.overwrite(b"y").expect("overwrite");
+    stays.overwrite(b"y").expect("overwrite");
     assert_eq!(ttl(), Duration::MAX);
+    unstated.overwrite(b"y").expect("it has no expiry");
     unstated.update(&mut change).expect("it has no expiry");
     let version = minute.overwrite(b"y").expect("overwrite");
 

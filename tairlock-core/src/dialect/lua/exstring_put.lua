@@ -19,6 +19,7 @@ end
 if ARGV[1] == 'create' then return {'moved'} end
 -- Numbers round from 2^53 up: such versions are none of ours.
 if held[2] >= 9223372036854774784 then return {'end'} end
+if ARGV[4] == 'unstated' and redis.call('PTTL', KEYS[1]) ~= -1 then return {'expires'} end
 if held[2] >= 9007199254740991 then return {'far'} end
 local at
 if ARGV[4] == 'keep' then left, at = read_expiry(function() return redis.call('PTTL', KEYS[1]) end) end

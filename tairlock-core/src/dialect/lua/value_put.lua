@@ -2,6 +2,7 @@ local version
 if held[1] and held[2] then
   if ARGV[1] == 'create' then return {'held', held[1], held[2], held[3]} end
   if held[1] == '9223372036854775807' then return {'end'} end
+  if ARGV[5] == 'unstated' and redis.call('PTTL', KEYS[1]) ~= -1 then return {'expires'} end
   -- Its reply is a number and rounds from 2^53 up; the field does not.
   local next = redis.pcall('HINCRBY', KEYS[1], 'version', 1)
   if type(next) == 'table' then

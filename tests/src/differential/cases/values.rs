@@ -169,7 +169,8 @@ fn unstated_expiry_is_not_guessed(server: &mut Session) -> Checked {
         [(Form::Hashes, HASH), (Form::TairStrings, TAIR_STRING), (Form::TairStrings, HASH)]
     {
         server.form = form;
-        for op in [single(unstated()), commit([unstated(), create(LATER)])] {
+        let replace = single(overwrite(Expiry::Unstated));
+        for op in [single(unstated()), replace, commit([unstated(), create(LATER)])] {
             server.given(&[value, "PEXPIRE k 600000"])?;
             let before = server.run("DUMP k")?;
             server.answers(&op, "`k` has an expiry")?;
@@ -180,7 +181,7 @@ fn unstated_expiry_is_not_guessed(server: &mut Session) -> Checked {
             server.reads("PTTL k", "-1")?;
         }
         server.given(&[value, "PEXPIRE k 600000"])?;
-        server.answers(&single(overwrite(Expiry::Unstated)), "Written")?;
+        server.answers(&single(overwrite(Expiry::Persist)), "Written")?;
         server.reads("PTTL k", "-1")?;
         // The value is in its last millisecond.
         server.given(&[value])?;
