@@ -68,6 +68,13 @@ pub fn parse_look(replies: &[Reply], form: LookForm, at: Timestamp) -> Result<Lo
     })
 }
 
+/// Returns whether the `replies` to a look are those of a replica that accepts writes.
+#[must_use]
+pub fn is_writable_replica(replies: &[Reply]) -> bool {
+    let Some(Reply::Bytes(info)) = replies.first() else { return false };
+    field_of(&String::from_utf8_lossy(info), "slave_read_only") == Some("0")
+}
+
 /// Returns `None` if the server hides its replicas.
 fn parse_listing(replies: &[Reply]) -> Result<Option<Listing>, Inconclusive> {
     let info = match replies.first() {

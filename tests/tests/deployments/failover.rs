@@ -27,6 +27,7 @@ for_either_driver!(
     unresponsive_node_does_not_delay_others,
     retargeted_address_reaches_the_new_primary,
     confirming_client_leaves_a_writable_replica,
+    client_without_replicas_leaves_a_writable_replica,
     listener_follows_a_name_that_moves_late,
     release_after_a_failover_finds_an_earlier_token,
     planned_failover_of_a_cluster_loses_nothing,
@@ -251,6 +252,25 @@ fn confirming_client_leaves_a_writable_replica(driver: &dyn Driver) {
         assert_eq!(before.release().expect("a release"), ReleaseOutcome::Released);
         assert_eq!(send::<Vec<String>>(deployment.replica(0), "KEYS [ab]*"), ["after"]);
     }
+}
+
+/// It sends no `WAIT`, so nothing was refused, and it took its locks on the replica for good.
+fn client_without_replicas_leaves_a_writable_replica(driver: &dyn Driver) {
+    let writable = || Server::valkey9().config(["replica-read-only", "no"]).start();
+    let [old, new] = [(); 2].map(|()| writable().expect("a server"));
+    let name = Proxy::start(old.addr()).expect("a proxy");
+    let client = patient(driver, Endpoint::Url(name.url()));
+    let lock = LockOptions::new("k").ttl(600_000);
+    assert_eq!(take(&*client, &lock).release().expect("a release"), ReleaseOutcome::Released);
+    send::<()>(&old, &format!("REPLICAOF 127.0.0.1 {}", new.port()));
+    wait_until("a refusal", || client.try_acquire(&lock).is_err());
+    for key in ["a", "b"] {
+        let again = client.try_acquire(&LockOptions::new(key)).map(drop);
+        again.expect_err("the name still leads to the replica");
+    }
+    name.retarget(new.addr());
+    let _guard = take(&*client, &LockOptions::new("after").ttl(600_000).wait(30_000));
+    assert!(send::<bool>(&new, "EXISTS after"));
 }
 
 /// Makes the first primary of `deployment` a replica of the promoted one.
