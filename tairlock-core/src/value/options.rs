@@ -213,6 +213,8 @@ macro_rules! __versioned_options {
         /// The replicas have three quarters of the update's [`timeout`](Self::timeout) and at least
         /// 1 s, unless [`Confirm::timeout`](crate::Confirm::timeout) says otherwise. That second, or
         /// the time that you set, can be added to the `timeout`, with up to four response timeouts.
+        /// If you state neither timeout, a write that meets a pause also waits for its end: by
+        /// default for at most 130 s more.
         ///
         /// If too few replicas acknowledge a write, the call uses the rest to find out what
         /// became of it, and sends it again if a failover has lost it; `compare_and_set` and

@@ -121,6 +121,7 @@ impl WriteGuard {
     /// Becomes a reader, without a gap in which another writer could hold the lock. Readers that wait receive it too.
     ///
     /// A guard that shares the lease of an enclosing call ([`RwLock::reentrant`]) changes nothing.
+    /// Nor does one whose lock is kept by a call that has outlived its caller.
     ///
     /// # Errors
     /// [`Error::Lost`] if the lease has ended. [`Error::Backend`] if a server or the network failed; the lock is then released
