@@ -3,7 +3,7 @@
 use std::{
     io::{self, BufRead as _, BufReader},
     path::Path,
-    process::{Child, Stdio},
+    process::{Child, ExitStatus, Stdio},
     sync::mpsc::{Receiver, RecvTimeoutError, channel},
     thread,
     time::Duration,
@@ -143,8 +143,16 @@ impl Program {
     /// # Panics
     /// If it takes more than [`HANG_TIMEOUT`].
     pub fn exit_code(&mut self) -> Option<i32> {
+        self.status().code()
+    }
+
+    /// Waits until it has ended; returns its exit code, or the signal that ended it.
+    ///
+    /// # Panics
+    /// If it takes more than [`HANG_TIMEOUT`].
+    pub fn status(&mut self) -> ExitStatus {
         assert!(process::wait(&mut self.child, HANG_TIMEOUT).expect("waiting"), "it does not end");
-        self.child.wait().expect("its status").code()
+        self.child.wait().expect("its status")
     }
 }
 

@@ -110,7 +110,7 @@ impl Processes {
             if !program.ends_within(left) {
                 failed.push(format!("process {number} does not end"));
             } else if !program.exited_successfully() {
-                failed.push(format!("process {number} failed"));
+                failed.push(format!("process {number} failed with {}", program.status()));
             }
         }
         failed
