@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, slice, time::Duration};
 
-use tairlock::Confirm;
+use tairlock::{CommandSet, Confirm};
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
     deployment::{Cluster, Replicated, Sentinels},
@@ -24,6 +24,7 @@ for_either_driver!(
     sentinels_primary_gets_nothing_long_behind_a_wait,
     questions_precede_the_wait,
     record_is_read_without_a_further_round_trip,
+    record_is_read_before_the_write_behind_what_may_be_a_proxy,
     record_by_its_script_keeps_the_acknowledgement,
 );
 
@@ -163,24 +164,38 @@ fn sentinels_primary_gets_nothing_long_behind_a_wait(driver: &dyn Driver) {
 
 /// A lock without a wait has a separate `WAIT`, whose pipeline carries the script once a second.
 fn record_is_read_without_a_further_round_trip(driver: &dyn Driver) {
+    look_in_two_round_trips(driver, CommandSet::Detect);
+}
+
+/// The script followed the `WAIT`, in a third round trip. It must not come between the write and
+/// the `WAIT` either, which a proxy could then send to the script's shard.
+fn record_is_read_before_the_write_behind_what_may_be_a_proxy(driver: &dyn Driver) {
+    let commands = look_in_two_round_trips(driver, CommandSet::Valkey);
+    let place = |words| commands.iter().rposition(|it| it.is(words)).expect(words);
+    assert!(place("EVAL") < place("SET k"), "{commands:?}");
+}
+
+/// Returns the commands on the connection of a grant that has read the record.
+fn look_in_two_round_trips(driver: &dyn Driver, command_set: CommandSet) -> Vec<Command> {
     let servers = Replicated::start(Server::valkey9, 2).expect("servers");
     let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
     let confirm = Some(DEGRADING.timeout(HANG_TIMEOUT));
-    let config = Config { confirm, ..Config::patient(Endpoint::Url(proxy.url())) };
+    let config = Config { confirm, command_set, ..Config::patient(Endpoint::Url(proxy.url())) };
+    let mut commands = Vec::new();
     let client = driver.connect(&config).expect("a client");
     // A busy machine can delay a replica beyond the first `WAIT`.
     wait_until("a look at the record in two round trips", || {
         proxy.clear();
         let guard = take(&*client, &LockOptions::new("k").ttl(600_000));
-        let commands = proxy.commands();
+        commands = proxy.commands();
         _ = guard.release().expect("a release");
         let own = commands.iter().find(|it| it.is("SET k")).expect("a grant").connection;
-        let mut trips: Vec<_> =
-            commands.iter().filter(|it| it.connection == own).map(|it| it.round_trip).collect();
+        commands.retain(|it| it.connection == own);
+        let mut trips: Vec<_> = commands.iter().map(|it| it.round_trip).collect();
         trips.dedup();
-        let has_looked = commands.iter().any(|it| it.connection == own && it.is("EVAL"));
-        has_looked && trips.len() == 2
+        commands.iter().any(|it| it.is("EVAL")) && trips.len() == 2
     });
+    commands
 }
 
 /// On Redis 7.0, a `WAIT 0` beside that script does not count a replica that has just acknowledged.

@@ -41,10 +41,10 @@ impl Endpoint {
         dialect::parse_look(replies, form, at).ok()
     }
 
-    /// Takes the `replies` to a plain look at the default's record, which was sent `at`.
-    pub(super) fn on_plain_look(&self, replies: &[Reply], at: Timestamp) {
-        if let Some(look) = self.parse_look(replies, LookForm::Plain, at) {
-            self.replicas.lock().on_look(Confirm::AUTOMATIC, look);
+    /// Takes the `replies` to a look at the record `of` a confirmation, which was sent `at`.
+    pub(super) fn on_look(&self, of: Confirm, form: LookForm, replies: &[Reply], at: Timestamp) {
+        if let Some(look) = self.parse_look(replies, form, at) {
+            self.replicas.lock().on_look(of, look);
             self.replicas.report(|| self.address());
         }
     }

@@ -1,13 +1,13 @@
 //! [`WaitDriver`]: sends the requests of a [`ReplicaWait`] on one connection, and reports its verdict.
 
 use super::{
-    connection::{RedisConnection, Trailing},
+    connection::{BesideReplies, RedisConnection},
     replacement::{ReplacementCheck, check_number_applies},
     wait_pipeline,
 };
 use crate::{
     BackendError, Confirm, Key,
-    dialect::Batch,
+    dialect::{Batch, LookForm},
     driver::backend::Connection,
     op::{Response, WAIT_OVERRUN},
     proto::{
@@ -54,6 +54,14 @@ impl<'a> WaitDriver<'a> {
         Self { connection, key, may_list, machine }
     }
 
+    /// Returns the look that precedes the writes, with the confirmation whose record it reads.
+    pub(super) fn look_ahead(&self) -> Option<(Confirm, Batch)> {
+        let endpoint = self.connection.endpoint();
+        let takes = self.connection.round_trip();
+        let of = self.machine.look_ahead(&mut endpoint.replicas.lock(), takes)?;
+        Some((of, endpoint.look_query(of, LookForm::Short, self.may_list)))
+    }
+
     /// Returns an early wait with its commands, if all replicas will probably acknowledge.
     pub(super) fn begin_early(&mut self) -> Option<(WaitRequest, Batch)> {
         let endpoint = self.connection.endpoint();
@@ -66,10 +74,10 @@ impl<'a> WaitDriver<'a> {
     pub(super) fn end_early(
         &mut self,
         (request, at): (WaitRequest, Timestamp),
-        Trailing { replies, follows_all }: &Trailing,
+        BesideReplies { trailing, follows_all, .. }: &BesideReplies,
     ) -> Option<Result<Response, BackendError>> {
         let endpoint = self.connection.endpoint();
-        let acks = wait_pipeline::parse(endpoint, request, replies, at);
+        let acks = wait_pipeline::parse(endpoint, request, trailing, at);
         let has_looked = acks.as_ref().is_some_and(|it| it.look.is_some());
         let verdict = self.machine.end_early(
             &mut endpoint.replicas.lock(),

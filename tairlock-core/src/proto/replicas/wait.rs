@@ -152,6 +152,18 @@ impl ReplicaWait {
         self.is_stopped = true;
     }
 
+    /// Returns the record to read in front of the writes, whose replies will probably take this `time`.
+    ///
+    /// Behind a proxy, no look may come between the writes and their `WAIT`. After that `WAIT`, it
+    /// would cost the callers a third round trip.
+    pub fn look_ahead(&self, replicas: &mut Replicas, time: Duration) -> Option<Confirm> {
+        if !self.connection.may_be_proxy || self.confirm.is_aof() {
+            return None;
+        }
+        let record = self.record();
+        replicas.number(record).is_due(self.began + time).then_some(record)
+    }
+
     /// Returns a `WAIT` for the pipeline of the writes, if all replicas will probably acknowledge.
     pub fn begin_early(&mut self, replicas: &mut Replicas) -> Option<WaitRequest> {
         let all = self.all(replicas);
