@@ -10,7 +10,7 @@ use tairlock::{
 };
 use tairlock_tower::Idempotency;
 
-use super::request::MARK;
+use super::{readable_summary, request::MARK};
 use crate::{
     arguments::{LsArguments, TargetArguments},
     deployment::{Deployment, connect_unconfirmed},
@@ -109,7 +109,7 @@ impl<'a> Scanner<'a> {
                 OnceSummary::of_request(&idempotency.status_at(key).await?)
             }
             (Wanted::UnfinishedRequests, _) => None,
-            _ => OnceSummary::of_status(&self.client.once_with(&key, Codec::BYTES).status().await?),
+            _ => readable_summary(self.client.once_with(&key, Codec::BYTES).status().await)?,
         };
         let once = once.filter(|it| wanted == Wanted::Runs || it.state == OnceState::Unknown);
         Ok(once.map(|once| (once.without_result(), None)))

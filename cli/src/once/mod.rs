@@ -8,6 +8,7 @@ mod resolve;
 use std::{ffi::OsStr, process::ExitCode};
 
 use tairlock::{__private::record_remaining, Client, Codec, Error, Once, OnceRun, OnceStatus};
+use tairlock_core::error::NO_RESULT;
 
 use crate::{
     exit_code,
@@ -39,8 +40,15 @@ pub(crate) async fn with_remaining(
 type Status = Result<OnceStatus<Vec<u8>>, Error>;
 
 fn summary(status: Status) -> Result<Option<OnceSummary>, Error> {
-    match status {
+    match readable_summary(status) {
         Err(Error::Decode { .. }) => Ok(Some(OnceSummary::unreadable())),
+        summary => summary,
+    }
+}
+
+fn readable_summary(status: Status) -> Result<Option<OnceSummary>, Error> {
+    match status {
+        Err(Error::Decode { codec: NO_RESULT, .. }) => Ok(Some(OnceSummary::done())),
         status => Ok(OnceSummary::of_status(&status?)),
     }
 }

@@ -77,6 +77,11 @@ impl OnceSummary {
         Self::new(OnceState::Unreadable, None, None)
     }
 
+    /// Returns the summary of work that is done, and whose result could not be stored.
+    pub(crate) fn done() -> Self {
+        Self::new(OnceState::Done, None, None)
+    }
+
     /// Returns the summary of `status`, or `None` if there is no record.
     pub(crate) fn of_status(status: &OnceStatus<Vec<u8>>) -> Option<Self> {
         Some(match status {
