@@ -185,6 +185,22 @@ fn named_holder_releases_nobody_if_the_holders_cannot_be_read() {
     assert_eq!(inspect(&cli, "job")["held"], true);
 }
 
+/// It listed no lock, and exited with 0.
+#[test]
+fn list_names_a_denied_command_and_passes_over_denied_keys() {
+    let server =
+        Server::redis7().user("ops on >example ~job* ~{*}:tairlock:* ~tairlock:* +@all -getrange");
+    let server = server.start().expect("a server");
+    let cli = Cli::new(&server.url());
+    let _holders = ["job", "other"].map(|key| cli.hold(&[key]));
+    let operator = Cli::new(&format!("redis://ops:example@{}", server.addr()));
+    let refused = operator.output(&["ls"]);
+    assert!(refused.code == Some(125) && refused.stderr.contains("+getrange"), "{refused:?}");
+    redis::cmd("ACL").arg(("SETUSER", "ops", "+getrange")).exec(&mut server.cli()).expect("ACL");
+    let listed = operator.output(&["ls"]);
+    assert!(listed.code == Some(0) && listed.stdout.contains("\njob "), "{listed:?}");
+}
+
 #[test]
 fn watch_outlasts_an_outage() {
     let (mut server, cli) = server();
