@@ -72,7 +72,12 @@ pub fn parse_look(replies: &[Reply], form: LookForm, at: Timestamp) -> Result<Lo
 #[must_use]
 pub fn is_writable_replica(replies: &[Reply]) -> bool {
     let Some(Reply::Bytes(info)) = replies.first() else { return false };
-    field_of(&String::from_utf8_lossy(info), "slave_read_only") == Some("0")
+    let info = String::from_utf8_lossy(info);
+    is_replica(&info) && field_of(&info, "slave_read_only") == Some("0")
+}
+
+fn is_replica(info: &str) -> bool {
+    matches!(field_of(info, "role"), Some("slave" | "replica"))
 }
 
 /// Returns `None` if the server hides its replicas.
@@ -83,7 +88,7 @@ fn parse_listing(replies: &[Reply]) -> Result<Option<Listing>, Inconclusive> {
         _ => return Ok(None),
     };
     let field = |name| field_of(&info, name);
-    if matches!(field("role"), Some("slave" | "replica")) {
+    if is_replica(&info) {
         return Err(Inconclusive);
     }
     let lines: Vec<_> = listed_replicas(&info).collect();

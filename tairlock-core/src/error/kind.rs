@@ -15,7 +15,8 @@ pub enum BackendErrorKind {
     /// The server is a replica, or rejects writes for now.
     ReadOnly,
     /// The server is up but not ready: it loads its data, runs a long script, waits for its primary, or throttles logins.
-    /// A proxy that gets no reply from its upstream server reports this too.
+    /// A proxy that gets no reply from its upstream server reports this too, and so does a lock
+    /// for one TTL after the server has restarted empty.
     NotReady,
     /// The server is full (`maxmemory`) and rejects writes that need memory. One that could evict
     /// what a call creates counts as full too, unless the client has `accept_eviction`.

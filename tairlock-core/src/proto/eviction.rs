@@ -110,7 +110,7 @@ pub struct Eviction {
     evicted_at: Option<Timestamp>,
     /// The end of [`FIRST_WATCH`].
     watched_until: Timestamp,
-    /// The time of the first answer since the last restart that this client has noticed.
+    /// The time of the first answer, or of the last restart that this client has noticed.
     known_since: Option<Timestamp>,
     /// The latest time at which that restart can have happened.
     restarted_at: Option<Timestamp>,
@@ -241,8 +241,8 @@ impl Eviction {
     pub fn on_empty_start(&mut self, uptime: Duration, asked_at: Timestamp, now: Timestamp) {
         let oldest = uptime.saturating_add(UPTIME_ERROR);
         if self.known_since.is_some_and(|since| asked_at.since(since) > oldest) {
-            self.known_since = Some(now);
             self.restarted_at = Some(now - uptime.saturating_sub(UPTIME_ERROR));
+            self.known_since = self.restarted_at;
         }
     }
 

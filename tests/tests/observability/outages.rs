@@ -52,7 +52,7 @@ fn probe(client: &Client, is_healthy: bool) {
 
 #[test]
 fn dead_server_alerts_throughout_and_one_failed_probe_never() {
-    let mut server = server();
+    let mut server = Server::redis7().config(["appendonly", "yes"]).start().expect("a server");
     let client = connect(&server, Confirm::none());
     let scrapes = scrapes(95, |minute| {
         match minute {

@@ -61,6 +61,7 @@ impl Proof {
     fn against(op: &Op, error: &BackendError) -> Self {
         use BackendErrorKind::{Auth, NotReady, OutOfMemory, Timeout, Unreachable};
         match op {
+            Op::Acquire { .. } if error.doubt().is_some() => Self::Grant,
             _ if matches!(error.kind(), Unreachable | Timeout | Auth | NotReady) => Self::Reply,
             Op::Acquire { .. } if error.is_denied() || error.kind() == OutOfMemory => Self::Grant,
             Op::Release { .. } | Op::ReleaseBatch(_) if error.is_denied() => Self::Release,
