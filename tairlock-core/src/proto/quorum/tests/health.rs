@@ -1,6 +1,7 @@
 //! The health of one member, reply by reply.
 
 use super::*;
+use crate::{BackendErrorKind, error::cause::Cause};
 
 type Reply = Result<Response, BackendError>;
 
@@ -39,6 +40,11 @@ fn silence() -> Reply {
     Err(BackendError::no_reply(Duration::from_millis(100)))
 }
 
+fn restarted() -> Reply {
+    let doubt = Cause::MayBeHeld { left: Duration::from_secs(600), is_watch: false };
+    Err(BackendError::ambiguous(BackendErrorKind::NotReady, "empty").with_cause(Some(doubt)))
+}
+
 fn refusal(code: &str) -> Reply {
     Err(BackendError::from_server(code, "refused"))
 }
@@ -65,6 +71,7 @@ fn lasting_fault_is_reported_once_and_so_is_its_end() {
         (lock(refusal("UNHEARD"), missing()).to_vec(), Awaited::IfConnected),
         (vec![(acquire("a"), refusal("OOM")), renewed()], Awaited::IfConnected),
         (lock(refusal("OOM"), Ok(Response::Released)).to_vec(), Awaited::IfConnected),
+        (lock(restarted(), Ok(Response::Released)).to_vec(), Awaited::IfConnected),
         (lock(Ok(Response::Granted), refusal("NOPERM")).to_vec(), Awaited::IfConnected),
         (vec![(release("a"), refusal("NOPERM")), renewed()], Awaited::IfConnected),
         (vec![(renew("a"), Ok(Response::Batch(vec![refusal("NOPERM")])))], Awaited::IfConnected),
