@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tairlock::{Client, Codec};
+use tairlock::{Client, Codec, Expiry};
 use tairlock_tower::{
     __private::{Admission, Fingerprint},
     Idempotency, RejectionHandler,
@@ -75,7 +75,7 @@ async fn releases_agree_on_identical_bytes() {
         let admitted = probe.idempotency.admit("idempotency:a".into(), bytes_alone()).await;
         assert!(matches!(admitted, Ok(Admission::Replay(_))), "{admitted:?}");
 
-        let record = probe.locks.versioned_with("idempotency:a", Codec::BYTES);
+        let record = probe.locks.versioned_with("idempotency:a", Codec::BYTES).expire(Expiry::Keep);
         let stored = String::from_utf8(record.read().await.unwrap().unwrap().value).unwrap();
         let (head, rest) =
             stored.split_once(r#","content":{"form":"multipart","fingerprint":""#).unwrap();

@@ -186,7 +186,8 @@ fn silent_server_costs_a_timeout_per_try(driver: &dyn Driver) {
 fn restarted_server_is_used_again(driver: &dyn Driver) {
     let mut server = Server::redis7().config(["appendonly", "yes"]).start().expect("a server");
     let client = client_at(driver, server.url());
-    drop(take(&*client, &LockOptions::new("k")));
+    let first = take(&*client, &LockOptions::new("k"));
+    assert_eq!(first.release().expect("release"), ReleaseOutcome::Released);
     server.kill();
     server.restart().expect("a server");
     // The connection died while idle, which the caller does not notice.
