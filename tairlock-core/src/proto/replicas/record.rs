@@ -17,7 +17,7 @@ pub(super) struct Record {
     /// There is one for each acknowledgement that a write needs. Clock `k` shows for how long waits
     /// have had at most `k`, and is `None` if the last one had more. So the last is the oldest.
     pub(super) clocks: Vec<Option<Duration>>,
-    /// The time up to which the clocks have run.
+    /// The time of the last wait, up to which the clocks have run.
     pub(super) seen: Duration,
     /// The counters at that time, if every link had acknowledged. A silent one can catch up
     /// without changing a counter.
@@ -79,6 +79,11 @@ impl Record {
     /// Returns what the running clocks show, the youngest first.
     pub(super) fn running(&self) -> impl Iterator<Item = Duration> {
         self.clocks.iter().flatten().copied()
+    }
+
+    /// Returns whether other clients need [`seen`](Self::seen).
+    pub(super) fn stores_time(&self) -> bool {
+        self.running().next().is_some() || !self.laggards.is_empty()
     }
 
     /// Returns whether both differ at most in how far their clocks have run.

@@ -97,6 +97,14 @@ impl Remembered {
         loaded(self.links().unwrap_or_default()).any(|it| self.joiners.contains(&it.address))
     }
 
+    /// Returns whether a client has just waited for the laggards in vain, so that a new one need not.
+    /// A replica can hang for days, and each of many short programs would otherwise wait for it.
+    pub(super) fn has_just_tried_laggards(&self, now: Timestamp) -> bool {
+        let is_fresh = |it: &Record| self.time_at(now).abs_diff(it.seen) < MAX_GAP;
+        self.stored.as_ref().is_some_and(|it| !it.laggards.is_empty() && is_fresh(it))
+            && !self.has_joiner()
+    }
+
     /// Takes `look`. Returns `false` if it calls for a whole one, or for a store.
     pub(super) fn on_look(&mut self, look: Look, has_witness: bool) -> bool {
         // Otherwise: a second wait reads the record just before the lower number is stored, and the
@@ -208,14 +216,15 @@ impl Remembered {
 
     /// Returns the request that stores the copy as the record `of` a confirmation, if that is due.
     ///
-    /// A server that lists no replica gets no key. Running clocks are written once a second.
+    /// A server that lists no replica gets no key. Running clocks and the time of a wait beside
+    /// laggards are written at most once a second.
     pub(super) fn store(&self, of: Confirm) -> Option<Request> {
         let copy = self.copy.as_ref()?;
         let is_due = match &self.stored {
             None => copy.needed() > 0 || self.links().is_none_or(|it| !it.is_empty()),
             Some(stored) => {
                 let has_run = copy.seen.abs_diff(stored.seen) >= LOOK_INTERVAL;
-                !copy.is_like(stored) || (has_run && copy.running().next().is_some())
+                !copy.is_like(stored) || (has_run && copy.stores_time())
             }
         };
         (is_due && !self.is_store_refused && !self.lacks_script).then(|| Request::Store {

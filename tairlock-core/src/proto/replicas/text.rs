@@ -21,10 +21,13 @@ pub(super) fn encode(record: &Record) -> String {
     let head =
         [&clocks.len().to_string(), term, &list(members), &list(laggards), &pair(*departures)]
             .join(" ");
-    let Some(oldest) = record.running().last() else { return format!("{head} {NONE}") };
+    let millis = |time: Duration| time.as_millis().to_string();
+    let Some(oldest) = record.running().last() else {
+        let seen = if laggards.is_empty() { String::new() } else { format!(" {}", millis(*seen)) };
+        return format!("{head} {NONE}{seen}");
+    };
     // 0.2.0 has one clock, at whose end it falls to `best`. So it gives up no younger replica.
     let best = clocks.iter().filter(|it| **it < Some(oldest)).count();
-    let millis = |time: Duration| time.as_millis().to_string();
     let clocks = word(clocks.iter().map(|it| word(it.map(millis))));
     let syncs = pair(counters.map(|it| (it.syncs, it.accepted)));
     let psyncs = pair(counters.and_then(|it| Some((it.psyncs?, it.accepted))));
@@ -51,6 +54,9 @@ pub(super) fn decode(text: &str) -> Option<Record> {
 }
 
 fn with_period(record: &Record, words: &[&str]) -> Option<Record> {
+    if let [NONE, seen, ..] = *words {
+        return Some(Record { seen: millis(seen)?, ..record.clone() });
+    }
     // Format 7 has no further words, and its clients drop them when they write.
     let [lasted, seen, best, syncs, ref further @ ..] = *words else { return None };
     let (lasted, best) = (millis(lasted)?, best.parse::<usize>().ok()?);
@@ -95,7 +101,7 @@ mod tests {
     fn record_is_written_as_it_was_read() {
         for text in [
             "0 - - - - -",
-            "1 a h:2 h:3 4,77 -",
+            "1 a h:2 h:3 4,77 - 9000",
             "3 a ::1:1,h:2 - - 41000 9000 2 3,97 -,7000,41000 2,97",
             "2 - - - - 0 9000 0 - 0,0 -",
         ] {
@@ -112,6 +118,7 @@ mod tests {
             decode(text).unwrap().counters,
             Some(GapCounters { syncs: 3, psyncs: None, accepted: 77 })
         );
+        assert_eq!(decode("1 a h:2 h:3 - -"), decode("1 a h:2 h:3 - - 0"), "no time of a try");
         assert_eq!(clocks("1 a - - - 12000 9000 0 -"), Some(vec![Some(12)]));
         assert_eq!(clocks(&format!("{text} 5000 2,77")), clocks(text), "too few clocks");
     }

@@ -6,6 +6,7 @@ use super::{
     Replicas, Revision,
     listing::{Listing, count},
     record::{Evidence, Record},
+    remembered::Remembered,
     request::{Acks, Answer, ConnectionFacts, Look, Next, Order, Request, Verdict, WaitRequest},
 };
 use crate::{
@@ -214,7 +215,9 @@ impl ReplicaWait {
                 // A blind wait for no replica sends nothing, so no pipeline would read the record.
                 let sends_nothing = self.is_blind() && self.all(replicas) == 0;
                 let number = replicas.number(self.record());
-                if number.accepted().is_none() || (sends_nothing && number.is_due(now)) {
+                // Only a whole look tells the server's time, and so the age of the last try.
+                let needs_look = sends_nothing || self.tries_laggards(number);
+                if number.accepted().is_none() || (needs_look && number.is_due(now)) {
                     self.revision = Some(Revision::new(self.record(), None));
                 }
             }
@@ -314,6 +317,9 @@ impl ReplicaWait {
                 (more, record.effective_timeout())
             }
             (Purpose::Count, Some(more)) => (more, COUNT_TIME),
+            (Purpose::Prepare(_), _) if number.has_just_tried_laggards(now) => {
+                return self.end_count(replicas);
+            }
             (Purpose::Prepare(has_seen), Some(more))
                 if is_listed || number.accepted() < Some(has_seen.into()) =>
             {
@@ -402,6 +408,14 @@ impl ReplicaWait {
         let links = self.acks.as_ref().and_then(|it| it.links.as_deref());
         period.number.is_due(if acked < needed { now } else { self.sent_at })
             || period.number.is_news(self.evidence, links, now)
+            || self.tries_laggards(&period.number)
+    }
+
+    /// Returns whether this wait would keep a client's first write for replicas that were given up.
+    fn tries_laggards(&self, number: &Remembered) -> bool {
+        matches!(self.purpose, Purpose::Prepare(_))
+            && number.uncounted().is_some()
+            && number.record().is_some_and(|it| !it.laggards.is_empty())
     }
 
     /// Judges the writes by the last `WAIT`, from which the record has learnt.

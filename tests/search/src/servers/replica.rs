@@ -46,6 +46,12 @@ impl Replica {
         now() < self.loads_until
     }
 
+    /// Returns whether it has every write.
+    #[cfg(test)]
+    pub fn is_level(&self) -> bool {
+        self.stream.back().is_none_or(|it| it.0 <= now())
+    }
+
     pub fn pause(&mut self, time: Duration) {
         self.paused = now() - self.silence()..self.paused.end.max(now() + time);
     }

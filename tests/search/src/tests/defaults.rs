@@ -112,6 +112,41 @@ fn replica_that_returns_after_the_pause_is_awaited_again() {
 }
 
 #[test]
+fn replica_that_was_given_up_delays_few_of_many_jobs() {
+    for (setup, loss) in SETUPS.into_iter().zip([Loss::Hung, Loss::Late(ms(8_000))]) {
+        let service = variants(1, &[lost(loss)]).next().unwrap();
+        let finding = judge(&Scenario { setup, is_short_lived: true, ..service });
+        assert_eq!(finding.verdict, Verdict::Recovered, "{finding:?}");
+    }
+}
+
+/// These jobs end before a count in the background could find the replica.
+#[test]
+fn jobs_await_a_replica_again_that_was_given_up_and_has_recovered() {
+    for distance in [ms(1), ms(150)] {
+        simulate(0, async move {
+            Servers::start(0, 1, 1);
+            let job = async |number| {
+                let client = Setup::URL_ALONE.connect(number).await;
+                let guard = client.lock(format!("job:{number}")).acquire().await?;
+                let is_protected = with(|it| it.primary().replicas[0].is_level());
+                drop(guard);
+                client.shutdown(ms(5_000)).await;
+                Ok::<_, Error>(is_protected)
+            };
+            assert!(job(0).await.unwrap());
+            with(|it| it.primary().replicas[0].distance = ms(8_000));
+            let mut numbers = 1..;
+            while job(numbers.next().unwrap()).await.is_err() {}
+            assert!(!job(numbers.next().unwrap()).await.unwrap());
+            with(|it| it.primary().replicas[0].distance = distance);
+            sleep(ms(10_000)).await;
+            assert!(job(numbers.next().unwrap()).await.unwrap(), "{distance:?}");
+        });
+    }
+}
+
+#[test]
 fn replica_that_has_returned_unseen_gets_a_new_grace_period() {
     for [away, quiet] in [false, true].map(unseen_return) {
         let troubles = [away, quiet, promotion(quiet.end() - ms(1_000), ms(10_000))];
