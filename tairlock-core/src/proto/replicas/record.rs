@@ -145,6 +145,10 @@ impl Record {
             self.forget_unlisted(&listing.links);
         }
         self.set_seen(now, &listing.links, heir, present);
+        if self.running().next().is_none() {
+            // The time would pass for that of a try of the laggards, which may have just recovered.
+            self.seen = Duration::ZERO;
+        }
     }
 
     /// Returns to the `stated` number if a replica has come and gone although nothing `is_watched`.

@@ -13,7 +13,7 @@ use crate::{Confirm, error::shortfall::Shortfall, proto::Address, time::Timestam
 
 /// The number of replicas that this client goes by, and the record from which it follows.
 ///
-/// The stored record wins whenever its text has changed. Until then the copy stands in, so that a
+/// The stored record wins whenever it has changed. Until then the copy stands in, so that a
 /// client which may not store can end a pause too.
 #[derive(Debug, Default)]
 pub(super) struct Remembered {
@@ -102,6 +102,7 @@ impl Remembered {
     pub(super) fn has_just_tried_laggards(&self, now: Timestamp) -> bool {
         let is_fresh = |it: &Record| self.time_at(now).abs_diff(it.seen) < MAX_GAP;
         self.stored.as_ref().is_some_and(|it| !it.laggards.is_empty() && is_fresh(it))
+            && self.server_time.is_some()
             && !self.has_joiner()
     }
 
@@ -296,13 +297,19 @@ impl Remembered {
         if text == self.text {
             return;
         }
-        self.stored = text::decode(&text);
+        let former = std::mem::replace(&mut self.stored, text::decode(&text));
         (self.text, self.is_store_refused) = (text, false);
-        if let Some(stored) = &self.stored {
-            self.copy = Some(stored.clone());
-            self.acked = stored.needed() - count(stored.running());
-            self.on_changed();
+        let Some(stored) = &self.stored else { return };
+        // The time of a try is no news. Otherwise: a client that may not store sees a laggard recover,
+        // that one is promoted, a job tries it in vain, and the client forgets that it needs it.
+        let is_try =
+            stored.running().next().is_none() && former.is_some_and(|it| it.is_like(stored));
+        if is_try && self.copy.as_ref().is_some_and(|it| !it.is_like(stored)) {
+            return;
         }
+        self.copy = Some(stored.clone());
+        self.acked = stored.needed() - count(stored.running());
+        self.on_changed();
     }
 
     /// Returns whether the server gets a first record. A copy that says "none" and is not stored

@@ -14,9 +14,10 @@ use self::{
     world::{Event, Event::*, REPLICAS},
 };
 use super::{
-    Look, Replicas,
+    Look, Replicas, Request,
     listing::{Counters, Listing},
-    record::Record,
+    record::{Evidence, Record},
+    remembered::Remembered,
 };
 use crate::{Confirm, proto::Replication, time::Timestamp, token::random::SplitMix64};
 
@@ -394,4 +395,34 @@ fn server_that_can_confirm_again_is_watched_for_replicas_again() {
         assert_eq!(machine.state(), Replication::Alone, "{listing:?}");
         assert!(machine.is_look_due(look(2, 0).at), "{listing:?}");
     }
+}
+
+/// Returns a look at a primary with this `term`, whose only replica was `tried` in vain at that second.
+fn look_at_laggard(second: u64, term: &str, tried: u64) -> Look {
+    let listing = Some(Listing { term: term.into(), ..Listing::simulated(1, 1) });
+    let text = Some(format!("0 a - replica-1:6379 - - {}", tried * 1_000));
+    Look { listing, text, ..look(second, 1) }
+}
+
+#[test]
+fn try_of_a_laggard_counts_for_three_seconds_and_not_after_a_restart() {
+    for (second, term, counts) in [(12, "a", true), (13, "a", false), (12, "b", false)] {
+        let mut number = Remembered::new(Confirm::AUTOMATIC);
+        let look = look_at_laggard(second, term, 10);
+        let now = look.at;
+        number.on_look(look, false);
+        if let Some(Request::Store { expected, text, .. }) = number.store(Confirm::AUTOMATIC) {
+            number.on_store((expected.clone(), text), Some(expected), false, now);
+        }
+        assert_eq!(number.has_just_tried_laggards(now), counts, "{second}, {term}");
+    }
+}
+
+#[test]
+fn try_of_another_client_leaves_a_replica_that_only_the_copy_has() {
+    let mut number = Remembered::new(Confirm::AUTOMATIC);
+    number.on_look(look_at_laggard(10, "a", 1), false);
+    number.on_wait(Evidence { acked: 1, is_timely: true, ..Evidence::default() });
+    number.on_look(look_at_laggard(20, "a", 19), false);
+    assert_eq!(number.record().map(Record::needed), Some(1));
 }
