@@ -8,7 +8,7 @@ use crate::{
 
 /// The fixed seeds that chance has made worse than the baseline. On 40 other random streams, the
 /// scenario of each must serve as many calls as before. The next baseline empties the list.
-const WORSE_BY_CHANCE: &[u64] = &[327, 592];
+const WORSE_BY_CHANCE: &[u64] = &[];
 
 /// A difference between the findings of two revisions for one seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,9 +34,6 @@ impl Change {
         before: &Finding,
         now: &Finding,
     ) -> Option<Self> {
-        if has_missed_eviction(scenario, before, now) {
-            return None;
-        }
         let is_at_a_limit = scenario.has_small_server() || scenario.has_slow_replies();
         let may_be_chance =
             is_at_a_limit || is_narrow_timeout(scenario, now) || listed.contains(&scenario.seed);
@@ -49,13 +46,6 @@ impl Change {
             None
         }
     }
-}
-
-/// Returns whether the baseline was clean only because it granted locks that it had to doubt.
-fn has_missed_eviction(scenario: &Scenario, before: &Finding, now: &Finding) -> bool {
-    scenario.troubles.iter().any(|it| it.kind == Kind::Eviction)
-        && (before.verdict, now.verdict) == (Verdict::Clean, Verdict::Recovered)
-        && now.evidence.contains("has evicted keys")
 }
 
 /// Returns whether a confirmed call has timed out in a stall that is exactly as long as its reply
