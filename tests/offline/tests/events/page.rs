@@ -126,7 +126,7 @@ fn of_caller(caller: &Caller, feature: Feature) -> &'static str {
         (Caller::LostByClose, _) => "`Error::Lost`, with the reason `Closed`",
         (Caller::Lost, Feature::Request) => "503 `overtaken`",
         (Caller::Lost, _) => "`Error::Lost`",
-        (Caller::MaybeCommitted, _) => "`Error::MaybeCommitted`, because it states a `timeout`",
+        (Caller::MaybeCommitted, _) => "`Error::MaybeCommitted`",
         (Caller::Unreachable, _) => "`Error::Backend`",
         (Caller::OutcomeUnknown | Caller::Busy | Caller::Other(_), _) => {
             panic!("the page has no words for {caller:?}")

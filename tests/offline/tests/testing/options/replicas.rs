@@ -232,8 +232,7 @@ async fn failing_update_stores_nothing_after_the_first_miss() {
         let store = replicated();
         let value = store.machine_with("a", options).versioned::<i64>("n").default(0);
         store.set_replicas(0);
-        let hasty = value.clone().timeout(Duration::from_secs(5));
-        let first = run!(store, hasty.update(add_one));
+        let first = run!(store, value.update(add_one));
         assert!(matches!(first, Err(Error::MaybeCommitted { .. })), "{first:?}");
         let update = run!(store, value.update(add_one)).map(drop);
         let overwrite = run!(store, value.overwrite(&7)).map(drop);
@@ -247,7 +246,7 @@ async fn failing_update_stores_nothing_after_the_first_miss() {
 }
 
 #[tokio::test]
-async fn executed_write_outlasts_a_pause_unless_it_states_a_timeout() {
+async fn executed_write_ends_within_its_timeout_in_a_pause() {
     for (form, is_reply_lost) in (0..5).flat_map(|form| [(form, false), (form, true)]) {
         let store = replicated();
         let client = store.client();
@@ -255,7 +254,7 @@ async fn executed_write_outlasts_a_pause_unless_it_states_a_timeout() {
         call!(value.update(add_one)).unwrap();
         call!(other.update(add_one)).unwrap();
         store.set_replicas(0);
-        if is_reply_lost && form < 2 {
+        if is_reply_lost && form != 2 && form != 3 {
             store.inject(Fault::reply_lost().during(Operation::Write));
         }
         let written = match form {
@@ -265,16 +264,17 @@ async fn executed_write_outlasts_a_pause_unless_it_states_a_timeout() {
             2 => run!(store, value.overwrite(&2)).map(drop),
             3 => run!(store, client.fenced::<i64>("f").set(&2, 1)),
             _ => {
-                let hasty = value.clone().timeout(Duration::from_secs(20));
-                let text = run!(store, hasty.update(add_one)).unwrap_err().to_string();
-                assert!(text.contains("state no `timeout` or one of 130 s"), "{text}");
-                assert!(store.elapsed() < Duration::from_secs(22));
+                let patient = value.clone().timeout(Duration::from_secs(130));
+                run!(store, patient.update(add_one)).unwrap();
+                assert!((60..70).contains(&store.elapsed().as_secs()), "{:?}", store.elapsed());
+                assert_eq!(call!(stored(&store)), Some(2));
                 continue;
             }
         };
-        assert!(written.is_ok(), "{form} {is_reply_lost}: {written:?}");
-        assert!((60..70).contains(&store.elapsed().as_secs()), "{form}: {:?}", store.elapsed());
-        assert_eq!(call!(stored(&store)), Some(if form == 3 { 1 } else { 2 }));
+        let error = written.unwrap_err();
+        assert!(matches!(error, Error::MaybeCommitted { .. }), "{form} {is_reply_lost}: {error}");
+        assert!(error.to_string().contains(r#"`timeout = "130s"`"#), "{error}");
+        assert!(store.elapsed() <= Duration::from_secs(6), "{form}: {:?}", store.elapsed());
     }
 }
 
