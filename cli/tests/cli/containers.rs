@@ -257,7 +257,7 @@ fn command_that_dies_with_its_watchdog_leaves_an_unknown_outcome() {
         "-c",
         "kill -KILL $PPID; exec sleep 600",
     ]);
-    assert!(ended.code == Some(125) && ended.stderr.contains("was killed"), "{ended:?}");
+    assert!(ended.code == Some(137) && ended.stderr.contains("was killed"), "{ended:?}");
     assert_eq!(
         cli.output(&["run", "job", "--once", "--keep=1d", "--on-error=retry", "true"]).code,
         Some(122)

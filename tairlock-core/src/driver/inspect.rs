@@ -105,7 +105,10 @@ pub async fn force_release(client: &ClientCore, key: Key) -> Result<Option<Holde
     // The holder may notice its loss before the reply arrives, and the client then no longer knows its token.
     let held = client.lease_worker.with_manager(|manager| manager.tokens_of(&key));
     // Not idempotent: a second one could release the lock of the next holder.
-    let reply = client.request(Op::ForceRelease(key.clone()), false).await?;
+    let mut reply = client.request(Op::ForceRelease(key.clone()), false).await?;
+    if let Err(error) = &mut reply {
+        error.is_final = error.is_ambiguous();
+    }
     let holder = Holder::from_reply(key.clone(), Operation::ForceRelease, reply, |token| {
         forget(client, token) || held.contains(token)
     });

@@ -16,7 +16,7 @@ pub enum BackendErrorKind {
     ReadOnly,
     /// The server is up but not ready: it loads its data, runs a long script, waits for its primary, or throttles logins.
     /// A proxy that gets no reply from its upstream server reports this too, and so does a lock
-    /// for one TTL after the server has restarted empty.
+    /// for up to 10 s after the server has restarted without `appendonly`.
     NotReady,
     /// The server is full (`maxmemory`) and rejects writes that need memory. One that could evict
     /// what a call creates counts as full too, unless the client has `accept_eviction`.

@@ -28,7 +28,7 @@ fn error_is_classified_by_what_the_caller_can_do() {
         (Error::Busy { key: key(), kind: LockKind::Exclusive }, &["busy", "transient"][..]),
         (timed_out(false), &["busy", "transient"]),
         (timed_out(true), &["busy"]),
-        (lost(LossReason::Expired), &["lost", "transient"]),
+        (lost(LossReason::Expired), &["lost"]),
         (failed(Operation::Acquire, Timeout, "no reply"), &["transient", "backend"]),
         (failed(Operation::Acquire, Auth, "rejected"), &["backend"]),
         (Error::NoQuorum { key: key(), error: cause() }, &["transient", "backend"]),

@@ -160,8 +160,9 @@ impl Client {
     ///
     /// # Errors
     /// - [`Error::Backend`]: the key holds something other than a lock, which is not deleted; or
-    ///   the server or the network failed. After such a failure, call [`inspect`](Client::inspect)
-    ///   to see whether the lock was released.
+    ///   the server or the network failed. If the lock may have been released, the error is not
+    ///   transient, because a second call could release the next holder's. Call
+    ///   [`inspect`](Client::inspect) then.
     /// - [`Error::Config`]: the key is invalid.
     /// - [`Error::Closed`]: the client has been closed.
     pub fn force_release(&self, key: impl AsRef<[u8]>) -> Result<Option<Holder>, Error> {

@@ -32,6 +32,17 @@ async fn refused_command_names_its_error() {
     assert!(store.machine("b").lock("k").acquire().await.is_ok());
 }
 
+/// A loop on `is_transient` would release the lock of the next holder.
+#[tokio::test]
+async fn forced_release_that_may_have_happened_is_not_transient() {
+    let store = TestStore::new();
+    for (fault, is_transient) in [(Fault::disconnected(), false), (Fault::outage(), true)] {
+        store.inject(fault.during(Operation::ForceRelease));
+        let error = store.run(store.client().force_release("k")).await.unwrap_err();
+        assert_eq!(error.is_transient(), is_transient, "{error}");
+    }
+}
+
 #[tokio::test]
 async fn release_is_sent_again_after_a_disconnect() {
     let store = TestStore::new();
