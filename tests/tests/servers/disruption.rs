@@ -214,7 +214,7 @@ fn restart_without_the_data_gives_a_connected_rival_no_held_lock(driver: &dyn Dr
     server.restart_empty().expect("a server");
     let long = LockOptions::new("long").ttl(600_000);
     let error = rival.try_acquire(&long).map(drop).expect_err("it may have a holder");
-    assert!(error.is_transient() && error.to_string().contains("without its data"), "{error}");
+    assert!(error.is_transient() && error.to_string().contains("has restarted"), "{error}");
     let next = take(&*rival, &lock.wait(60_000));
     assert!(!guard.lease().is_held(), "two holders");
     assert_released(next);
