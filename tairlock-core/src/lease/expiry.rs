@@ -1,6 +1,7 @@
 //! The timers of a holder's task: for the end of its lease, and for a limit on its work.
 
 use std::{
+    cell::Cell,
     fmt,
     task::{Context, Poll, ready},
     time::Duration,
@@ -8,6 +9,11 @@ use std::{
 
 use super::Lease;
 use crate::time::{Activity, Clock, Sleep, Timestamp};
+
+thread_local! {
+    /// Whether one of these timers has ended in the present poll, and so explains its wake-up.
+    static HAS_RUNG: Cell<bool> = const { Cell::new(false) };
+}
 
 /// The clock of a lease, and the timers for the tasks that wait for its end.
 #[derive(Clone)]
@@ -51,6 +57,7 @@ impl ExpiryTimer {
         }
         let Some(sleep) = &mut self.0 else { return Poll::Pending };
         ready!(sleep.as_mut().poll(cx));
+        HAS_RUNG.set(true);
         self.0 = None;
         Poll::Ready(())
     }
@@ -63,6 +70,8 @@ pub struct Alarm {
     limit: Duration,
     at: Timestamp,
     sleep: Option<Sleep>,
+    /// Whether each wake-up of the work restarts it.
+    counts_idleness: bool,
 }
 
 impl Alarm {
@@ -71,7 +80,37 @@ impl Alarm {
     pub fn new(lease: &Lease, limit: Duration) -> Self {
         let timers = lease.0.timers.clone();
         let at = timers.clock.now() + limit;
-        Self { activity: timers.clock.watch(), timers, limit, at, sleep: None }
+        Self {
+            activity: timers.clock.watch(),
+            timers,
+            limit,
+            at,
+            sleep: None,
+            counts_idleness: false,
+        }
+    }
+
+    /// Returns the alarm that is due when nothing has woken the work [`during`](Self::during) `limit`.
+    pub(crate) fn of_idleness(lease: &Lease, limit: Duration) -> Self {
+        Self { counts_idleness: true, ..Self::new(lease, limit) }
+    }
+
+    /// Runs one `poll` of the work, which learns whether the time is over.
+    pub fn during<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        poll: impl FnOnce(bool, &mut Context<'_>) -> T,
+    ) -> T {
+        HAS_RUNG.set(false);
+        let polled = poll(self.poll(cx).is_ready(), cx);
+        // If our own timers counted, a hung body that also awaits `lost` would never end.
+        if self.counts_idleness && !HAS_RUNG.get() {
+            self.restart();
+            // Otherwise the old timer could ring together with the work's next wake-up, and hide it.
+            self.sleep = None;
+            _ = self.poll(cx);
+        }
+        polled
     }
 
     /// Lets the limit count from now on.
@@ -89,6 +128,7 @@ impl Alarm {
                 }
                 let Some(sleep) = &mut self.sleep else { return Poll::Pending };
                 ready!(sleep.as_mut().poll(cx));
+                HAS_RUNG.set(true);
                 self.sleep = None;
             }
             Poll::Ready(())

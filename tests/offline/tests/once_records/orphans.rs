@@ -6,7 +6,7 @@ use std::{future::pending, time::Duration};
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use tairlock::{
-    Client, LossReason, ReleaseOutcome, distributed_lock, run_once,
+    Client, LockGuard, LossReason, ReleaseOutcome, distributed_lock, run_once,
     testing::{Fault, TestStore},
 };
 use tokio::{
@@ -189,7 +189,7 @@ async fn hung_run_ends_after_five_minutes_unless_it_states_finish() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn options_of_a_run_replace_its_limit() {
+async fn max_hold_and_on_cancel_replace_the_limit_and_reruns_do_not() {
     #[run_once(key = "k", keep = "24h", on_error = retry, max_hold = "20m", using = client)]
     async fn long(client: Client) -> Outcome {
         pending().await
@@ -202,16 +202,48 @@ async fn options_of_a_run_replace_its_limit() {
     async fn repeatable_later(client: Client) -> Outcome {
         pending().await
     }
+    #[run_once(key = "k", keep = "24h", rerun_unknown = true, on_cancel = drop, using = client)]
+    async fn dropped(client: Client) -> Outcome {
+        pending().await
+    }
+    #[run_once(key = "k", keep = "24h", on_error = retry, max_hold = "1m", using = client)]
+    async fn restless(client: Client) -> Outcome {
+        loop {
+            sleep(secs(7)).await;
+        }
+    }
     type Hung = fn(Client) -> Call;
-    let runs: [(Hung, u64); 3] = [
+    let runs: [(Hung, u64); 5] = [
         (|it| long(it).boxed(), 1_201),
-        (|it| repeatable(it).boxed(), 2),
-        (|it| repeatable_later(it).boxed(), 61),
+        (|it| repeatable(it).boxed(), 302),
+        (|it| repeatable_later(it).boxed(), 302),
+        (|it| dropped(it).boxed(), 2),
+        (|it| restless(it).boxed(), 61),
     ];
     for (run, seconds) in runs {
         let store = TestStore::with_tokio_time();
         _ = spawn(impatient(locked(store.client(), run(store.client())).boxed())).await;
         assert_eq!(wait_for_account(&store).await.as_secs(), seconds);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn five_minutes_count_from_the_last_step_of_a_run() {
+    async fn steps(step: Duration) -> Outcome {
+        for _ in 0..4 {
+            sleep(step).await;
+        }
+        pending().await
+    }
+    #[run_once(key = "k", keep = "24h", on_error = retry, using = client)]
+    async fn stepping(client: Client, step: Duration) -> Outcome {
+        steps(step).await
+    }
+    for step in [10, 100, 150, 299] {
+        let store = TestStore::with_tokio_time();
+        let run = stepping(store.client(), secs(step)).boxed();
+        _ = spawn(impatient(locked(store.client(), run).boxed())).await;
+        assert_eq!(wait_for_account(&store).await.as_secs(), 4 * step + 301, "{step}");
     }
 }
 
@@ -264,6 +296,89 @@ async fn orphan_does_not_keep_the_guard_for_which_it_waits() {
         _ = tokio::join!(sibling, impatient(pay(store.client(), secs(delay)).boxed()));
         sleep(secs(delay + 1)).await;
         assert_eq!(next_run(&store).await.unwrap(), 7, "{delay}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn orphan_does_not_keep_the_permit_for_which_it_waits() {
+    async fn with_permit(client: Client, time: Duration) -> Outcome {
+        let _permit = client.semaphore("partner", 1).acquire().await?;
+        sleep(time).await;
+        Ok(7)
+    }
+    let store = TestStore::with_tokio_time();
+    let run = around(store.client(), "k", with_permit(store.client(), secs(0)).boxed());
+    _ = tokio::join!(with_permit(store.client(), secs(2)), impatient(run.boxed()));
+    sleep(secs(1)).await;
+    assert_eq!(store.machine("next").job("k").run(|_| async { Outcome::Ok(99) }).await.unwrap(), 7);
+}
+
+#[run_once(key = key, keep = "24h", on_error = retry, using = client)]
+async fn around(client: Client, key: &'static str, body: Call) -> Outcome {
+    body.await
+}
+
+/// A job holds `account` for 3 s. Its task begins a hung run meanwhile, but not under that guard.
+#[tokio::test(start_paused = true)]
+async fn guard_inside_a_call_is_not_kept_by_a_hung_run_beside_it() {
+    type Job = fn(Client, Call) -> Call;
+    let jobs: [(&str, Job); 4] = [
+        ("run", |c, work| around(c.clone(), "job", guarded(c, work).boxed()).boxed()),
+        ("orphan", |c, work| impatient(around(c.clone(), "job", guarded(c, work).boxed()).boxed())),
+        ("argument", |c, work| {
+            async {
+                let guard = c.lock("account").acquire().await?;
+                impatient(around(c, "job", work.inspect(|_| drop(guard)).boxed()).boxed()).await
+            }
+            .boxed()
+        }),
+        ("cancelled term", |c, _| {
+            async move {
+                let election = c.election("leader");
+                let lead = election.run_while_leader(|_| guarded(c.clone(), pending().boxed()));
+                timeout(secs(3), lead).await.map_or(Ok(0), |it| it?)
+            }
+            .boxed()
+        }),
+    ];
+    for (name, job) in jobs {
+        let store = TestStore::with_tokio_time();
+        let job = job(store.client(), work(secs(3), Runs::default()).boxed());
+        let hung = sleep(ms(500))
+            .then(|()| impatient(plain(store.client(), ETERNITY, Runs::default()).boxed()));
+        _ = tokio::join!(job, hung);
+        assert!(wait_for_account(&store).await < secs(2), "{name}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn guard_does_not_cover_a_run_that_began_while_it_was_queued() {
+    let store = TestStore::with_tokio_time();
+    let elsewhere = store.hold("account");
+    let hung = impatient(plain(store.client(), ETERNITY, Runs::default()).boxed());
+    _ = tokio::join!(
+        guarded(store.client(), async { Ok(0) }.boxed()),
+        hung.map(|_| drop(elsewhere))
+    );
+    assert!(wait_for_account(&store).await < secs(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn guard_that_enters_or_leaves_a_call_keeps_its_earlier_orphan() {
+    #[distributed_lock(key = "own", on_cancel = finish, using = client)]
+    async fn begin(client: Client, run: Call) -> Result<LockGuard, tairlock::Error> {
+        let guard = client.lock("account").acquire().await?;
+        _ = impatient(run).await;
+        Ok(guard)
+    }
+    for is_handed_on in [false, true] {
+        let (store, ends) = (TestStore::with_tokio_time(), Runs::default());
+        let run = plain(store.client(), WORK, ends.clone()).boxed();
+        let guard = begin(store.client(), run).await.unwrap();
+        let end = async { Ok(0) }.inspect(|_| drop(guard)).boxed();
+        if is_handed_on { around(store.client(), "job", end).await } else { end.await }.unwrap();
+        wait_for_account(&store).await;
+        assert_eq!(ends.count(), 1, "{is_handed_on}");
     }
 }
 
