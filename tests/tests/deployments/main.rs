@@ -22,6 +22,7 @@ mod hidden_replicas;
 mod killed_primary;
 mod late_replica;
 mod lost_releases;
+mod ordinary;
 #[cfg(feature = "tls")]
 mod own_server;
 #[cfg(feature = "tls")]

@@ -17,10 +17,10 @@ use tairlock::{
     Client, Error, Operation,
     testing::{Fault, TestStore},
 };
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::{
-    BAD_JOBS, Event, HANGS, Harm,
+    BAD_JOBS, Event, HANGS,
     instance::{Instance, Stage},
     outside::{self, REQUEST, Strike, with_ledger},
 };
@@ -45,11 +45,15 @@ pub(crate) struct Fleet {
     instances: [RefCell<Instance>; 3],
     deliveries: Cell<usize>,
     strike: watch::Receiver<Option<Strike>>,
+    pub(super) hang_up: Notify,
 }
 
 impl Fleet {
     pub(super) fn new(event: Event) -> Self {
         let store = TestStore::with_tokio_time();
+        if matches!(event, Event::Pause | Event::Failover) {
+            store.replicate();
+        }
         let instances = [(); 3].map(|()| RefCell::new(Instance::start(&store)));
         let strike = outside::reset(event);
         Self {
@@ -60,6 +64,7 @@ impl Fleet {
             instances,
             deliveries: Cell::new(0),
             strike,
+            hang_up: Notify::new(),
         }
     }
 
@@ -146,7 +151,7 @@ impl Fleet {
         with_ledger(|ledger| ledger.unanswered.push(job));
     }
 
-    fn next_instance(&self) -> Instance {
+    pub(super) fn next_instance(&self) -> Instance {
         let turn = self.deliveries.replace(self.deliveries.get() + 1);
         self.instances[turn % self.instances.len()].borrow().clone()
     }
@@ -154,9 +159,11 @@ impl Fleet {
     /// Aims the event at the caller's next write of `key`, for a recipe whose effect is an update.
     pub(crate) fn aim_at_write(&self, key: &str) {
         let fault = match self.event {
-            Event::Deployment => Fault::slow(REQUEST * 3 / 4),
+            Event::Deployment | Event::Pause | Event::HangUp => Fault::slow(REQUEST * 3 / 4),
             Event::CrashBeforeEffect => Fault::command_lost(),
-            Event::CrashAfterEffect | Event::Outage => Fault::reply_lost(),
+            Event::CrashAfterEffect | Event::Outage | Event::Failover | Event::Restart => {
+                Fault::reply_lost()
+            }
             _ => return,
         };
         if outside::strike() {
@@ -191,13 +198,22 @@ impl Fleet {
             Event::CrashBeforeEffect | Event::CrashAfterEffect => {
                 self.replace(&self.instances[victim]).await;
             }
-            Event::Outage => {
-                self.store.inject(Fault::outage());
-                pass(secs(20)).await;
-                self.store.heal();
+            Event::Outage => self.interrupt_server(secs(20)).await,
+            Event::Restart => self.interrupt_server(secs(3)).await,
+            Event::Failover => {
+                self.store.fail_over();
+                self.interrupt_server(secs(5)).await;
             }
+            Event::Pause => self.store.set_replicas(0),
+            Event::HangUp => self.hang_up.notify_waiters(),
             _ => {} // The services and the load play the other events.
         }
+    }
+
+    async fn interrupt_server(&self, time: Duration) {
+        self.store.inject(Fault::outage());
+        pass(time).await;
+        self.store.heal();
     }
 
     async fn replace(&self, slot: &RefCell<Instance>) {
@@ -207,8 +223,8 @@ impl Fleet {
         old.client.close().await; // Its retries would otherwise go on for the rest of the test.
     }
 
-    /// Lists the unknown outcomes, whose keys end with their jobs, and lets the ledger judge.
-    pub(super) async fn finish(self) -> Vec<(Harm, usize)> {
+    /// Lists the unknown outcomes, whose keys end with their jobs, and returns the jobs to judge.
+    pub(super) async fn finish(self) -> Range<u64> {
         let has_struck = self.event == Event::Backlog || self.strike.borrow().is_some();
         assert!(has_struck, "{:?} has met no effect", self.event);
         let mut runs = self.store.client().unknown_runs::<()>("*");
@@ -221,6 +237,6 @@ impl Fleet {
             }
         }
         Instance::close_all().await;
-        with_ledger(|ledger| ledger.harms(self.good_jobs()))
+        self.good_jobs()
     }
 }

@@ -1,6 +1,14 @@
-//! The ledger that judges all recipes.
+//! The ledger that judges all programs and recipes.
 
-use std::{collections::BTreeSet, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+pub(super) const RIGHT: &str = "right";
+pub(super) const WRONG: &str = "WRONG";
+/// Stands for the error of a caller that has hung up, or whose instance has died.
+pub(super) const NO_REPLY: &str = "no reply";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Harm {
@@ -21,6 +29,8 @@ pub(crate) struct Ledger {
     pub(crate) effects: Vec<u64>,
     pub(crate) unknown: BTreeSet<u64>,
     pub(super) unanswered: Vec<u64>,
+    /// The error with which the caller of a job has given up.
+    pub(super) errors: BTreeMap<u64, String>,
     pub(super) overlaps: usize,
     pub(super) ended_loops: usize,
 }
@@ -39,5 +49,28 @@ impl Ledger {
             (Harm::EndedLoop, self.ended_loops),
         ];
         counts.into_iter().filter(|&(_, count)| count > 0).collect()
+    }
+
+    /// Returns [`RIGHT`] if each job has had its effect once. Otherwise it counts the jobs by their
+    /// callers' errors, as in `1 Lost, 2 no reply`. What no error excuses is [`WRONG`].
+    pub(super) fn cell(&self, jobs: Range<u64>) -> String {
+        let mut counts = BTreeMap::<String, usize>::new();
+        for job in jobs {
+            let effects = self.effects.iter().filter(|it| **it == job).count();
+            let outcome = match (effects, self.errors.get(&job).map(String::as_str)) {
+                (2.., _) => format!("repeated ({WRONG})"),
+                (0, None) => format!("lost ({WRONG})"),
+                // That is what each further caller gets.
+                _ if self.unknown.contains(&job) => "OutcomeUnknown".to_owned(),
+                (1, None | Some(NO_REPLY)) => continue,
+                (_, error) => error.unwrap().to_owned(),
+            };
+            *counts.entry(outcome).or_default() += 1;
+        }
+        counts.insert(format!("overlapping ({WRONG})"), self.overlaps);
+        counts.insert(format!("loops ended ({WRONG})"), self.ended_loops);
+        counts.retain(|_, count| *count > 0);
+        let parts = Vec::from_iter(counts.iter().map(|(what, count)| format!("{count} {what}")));
+        if parts.is_empty() { RIGHT.to_owned() } else { parts.join(", ") }
     }
 }

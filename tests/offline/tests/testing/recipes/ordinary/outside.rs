@@ -204,7 +204,11 @@ impl Connection {
         match event {
             Event::Deployment | Event::Outage if strike() => time = SLOW_REQUEST,
             Event::CrashBeforeEffect if strike() => pass(REQUEST).await,
-            Event::CrashAfterEffect => _ = strike(),
+            Event::CrashAfterEffect
+            | Event::Pause
+            | Event::Failover
+            | Event::Restart
+            | Event::HangUp => _ = strike(),
             _ => {}
         }
         ensure_alive()?;
