@@ -10,7 +10,7 @@ mod tests;
 use std::{
     any::Any,
     cell::RefCell,
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     future::poll_fn,
     mem,
     sync::{
@@ -21,7 +21,7 @@ use std::{
 };
 
 use super::lock;
-use crate::{Key, Lease, LockKind, process::PerProcess};
+use crate::{Key, Lease, process::PerProcess, scope::reentrancy::HeldLease};
 
 /// Numbers the calls, so that a guard knows which began after it.
 static CALLS: AtomicU64 = AtomicU64::new(0);
@@ -143,10 +143,8 @@ impl Cover {
             return Self::of_scope(&[BODY, lease.address() as u64]);
         }
         let scope = here(|| task().unwrap_or(origin.waker));
-        // A reader stays, because work that reads again must not let a writer come between.
-        let is_reader = !lease.is_exclusive()
-            && lease.permits().is_some_and(|it| it.kind == LockKind::ReadWrite);
-        let key = (!is_reader).then(|| lease.key().clone());
+        // Work that takes a second permit, or reads again, may well have begun under the first.
+        let key = lease.is_exclusive().then(|| lease.key().clone());
         Self { from: origin.first_covered(&scope), until: end_of(&scope), key }.with_heirs()
     }
 
@@ -254,15 +252,18 @@ pub(super) fn on_wait(key: &Key, is_busy: impl FnOnce() -> bool) {
 
 /// The entries of an orphan. Its drop frees the guards that no other orphan keeps.
 #[derive(Debug)]
-pub(super) struct Heir(Vec<Position>);
+pub(super) struct Heir(BTreeSet<Position>);
 
 impl Heir {
-    /// Enters the orphan of `call`, which began in the bodies of `leases`.
-    pub(super) fn new<'a>(call: &CallScope, leases: impl Iterator<Item = &'a Lease>) -> Self {
+    /// Enters the orphan of `call`, which began in the bodies of `leases`, and is dropped in `task`.
+    pub(super) fn new(call: &CallScope, leases: &[HeldLease], task: Option<u64>) -> Self {
         let own = end_of(&call.0);
-        let under = |lease: &Lease| [&[BODY, lease.address() as u64], &own[..]].concat();
-        let mut positions: Vec<_> = leases.map(under).collect();
-        positions.push(own);
+        let under = |held: &HeldLease| [&[BODY, held.lease.address() as u64], &own[..]].concat();
+        let mut positions = BTreeSet::from_iter(leases.iter().map(under));
+        // Otherwise: the caller is spawned with its guard after the call has begun, and that guard
+        // finds no heir in the new task.
+        positions.extend(task.map(|task| [&[TASK, task], &own[ROOT..]].concat()));
+        positions.insert(own);
         lock(ORPHANS.own()).0.extend(positions.iter().map(|it| (it.clone(), Estate::default())));
         COUNT.fetch_add(1, SeqCst);
         Self(positions)

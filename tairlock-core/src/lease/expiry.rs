@@ -10,6 +10,9 @@ use std::{
 use super::Lease;
 use crate::time::{Activity, Clock, Sleep, Timestamp};
 
+/// The time in which one wake-up can cause further polls, as `FuturesUnordered` does.
+const ECHO: Duration = Duration::from_millis(20);
+
 thread_local! {
     /// Whether one of these timers has ended in the present poll, and so explains its wake-up.
     static HAS_RUNG: Cell<bool> = const { Cell::new(false) };
@@ -70,8 +73,8 @@ pub struct Alarm {
     limit: Duration,
     at: Timestamp,
     sleep: Option<Sleep>,
-    /// Whether each wake-up of the work restarts it.
-    counts_idleness: bool,
+    /// The time from which each wake-up of the work restarts it.
+    restarts_from: Timestamp,
 }
 
 impl Alarm {
@@ -86,13 +89,13 @@ impl Alarm {
             limit,
             at,
             sleep: None,
-            counts_idleness: false,
+            restarts_from: Timestamp::NEVER,
         }
     }
 
     /// Returns the alarm that is due when nothing has woken the work [`during`](Self::during) `limit`.
     pub(crate) fn of_idleness(lease: &Lease, limit: Duration) -> Self {
-        Self { counts_idleness: true, ..Self::new(lease, limit) }
+        Self { restarts_from: lease.clock().now(), ..Self::new(lease, limit) }
     }
 
     /// Runs one `poll` of the work, which learns whether the time is over.
@@ -103,8 +106,11 @@ impl Alarm {
     ) -> T {
         HAS_RUNG.set(false);
         let polled = poll(self.poll(cx).is_ready(), cx);
+        let now = self.timers.clock.now();
         // If our own timers counted, a hung body that also awaits `lost` would never end.
-        if self.counts_idleness && !HAS_RUNG.get() {
+        if HAS_RUNG.get() {
+            self.restarts_from = self.restarts_from.max(now + ECHO);
+        } else if now >= self.restarts_from {
             self.restart();
             // Otherwise the old timer could ring together with the work's next wake-up, and hide it.
             self.sleep = None;

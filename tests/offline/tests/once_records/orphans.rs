@@ -4,7 +4,7 @@
 
 use std::{future::pending, time::Duration};
 
-use futures_util::{FutureExt as _, future::BoxFuture};
+use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tairlock::{
     Client, LockGuard, LossReason, ReleaseOutcome, distributed_lock, run_once,
     testing::{Fault, TestStore},
@@ -300,17 +300,42 @@ async fn orphan_does_not_keep_the_guard_for_which_it_waits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn orphan_does_not_keep_the_permit_for_which_it_waits() {
-    async fn with_permit(client: Client, time: Duration) -> Outcome {
-        let _permit = client.semaphore("partner", 1).acquire().await?;
-        sleep(time).await;
-        Ok(7)
-    }
+async fn orphan_that_waits_for_a_second_permit_keeps_the_first() {
     let store = TestStore::with_tokio_time();
-    let run = around(store.client(), "k", with_permit(store.client(), secs(0)).boxed());
-    _ = tokio::join!(with_permit(store.client(), secs(2)), impatient(run.boxed()));
-    sleep(secs(1)).await;
-    assert_eq!(store.machine("next").job("k").run(|_| async { Outcome::Ok(99) }).await.unwrap(), 7);
+    let partner = |machine| store.machine(machine).semaphore("partner", 2);
+    let (first, other) = (partner("test").acquire().await, partner("b").acquire().await);
+    let second = partner("test").wait(WORK);
+    let body = async move {
+        second.acquire().await.map(drop).map(|()| work(WORK, Runs::default()))?.await
+    };
+    _ = impatient(around(store.client(), "k", body.boxed()).boxed()).await;
+    drop(first);
+    sleep(secs(5)).await;
+    drop(other);
+    let _third = partner("c").acquire().await.unwrap();
+    assert!(partner("d").acquire().await.is_err_and(|error| error.is_busy()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn guard_keeps_its_orphan_when_both_are_spawned_in_the_middle_of_the_call() {
+    let (store, ends) = (TestStore::with_tokio_time(), Runs::default());
+    let run = impatient(plain(store.client(), WORK, ends.clone()).boxed());
+    let mut caller = guarded(store.client(), run).boxed();
+    timeout(ms(500), &mut caller).await.unwrap_err();
+    _ = spawn(caller).await;
+    wait_for_account(&store).await;
+    assert_eq!(ends.count(), 1);
+}
+
+/// Each timer of `lost` wakes the run, and the stream then wakes it once more.
+#[tokio::test(start_paused = true)]
+async fn hung_run_ends_although_it_watches_a_lease_in_a_stream() {
+    let store = TestStore::with_tokio_time();
+    let guard = store.client().lock("watched").acquire().await.unwrap();
+    let watch = async move { FuturesUnordered::from_iter([guard.lost()]).next().await };
+    let run = around(store.client(), "k", watch.map(|_| Ok(0)).boxed());
+    _ = spawn(impatient(locked(store.client(), run.boxed()).boxed())).await;
+    assert_eq!(wait_for_account(&store).await.as_secs(), 302);
 }
 
 #[run_once(key = key, keep = "24h", on_error = retry, using = client)]
