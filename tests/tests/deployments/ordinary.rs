@@ -222,6 +222,21 @@ fn crash_with_an_old_snapshot() {
     assert_stopped(&crash(&mut server));
 }
 
+/// The pauses of its watch grew to a minute, so the holder still worked when its rival got the lock.
+#[test]
+fn holder_with_a_ttl_of_an_hour_notices_a_long_crash_before_its_rival_begins() {
+    let mut server = Server::redis7().start().unwrap();
+    let [holder, rival] = [(); 2].map(|()| Client::connect(server.url()).unwrap());
+    let take = |client: &Client| client.lock("import").ttl(Duration::from_secs(3_600)).acquire();
+    let guard = take(&holder).unwrap();
+    assert_eq!(guard.lease().wait_lost(Duration::from_secs(1)), None);
+    server.kill();
+    assert_eq!(guard.lease().wait_lost(Duration::from_secs(14)), None);
+    server.restart().unwrap();
+    let _next = poll(|| take(&rival)).unwrap();
+    assert!(!guard.is_held(), "two holders");
+}
+
 /// While it loads, a server does not show whether it has an append-only file.
 #[test]
 fn crash_with_an_old_snapshot_that_is_slow_to_load() {
