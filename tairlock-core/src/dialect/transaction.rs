@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use super::{
     Command, Decoded, Encoding, OpArgs, OpParams, Probe, Reply,
     exstring::{ExString, unexpected_of_script},
-    hash::{HASH, OTHER_HASH, base_bytes, begin, expiry, version_in, wrong_type},
+    hash::{HASH, OTHER_HASH, base_bytes, begin, expiry, time_left, version_in, wrong_type},
     lua::{Form, LuaScript, ScriptEncoding, lua_script, script_encoding},
     moved::MOVED_HASH,
 };
@@ -20,6 +20,7 @@ use crate::{
 
 static ON_HASHES: LuaScript = lua_script!(
     "value_base.lua",
+    "value_left.lua",
     "transaction_keys.lua",
     "transaction_hash.lua",
     "transaction.lua"
@@ -27,6 +28,7 @@ static ON_HASHES: LuaScript = lua_script!(
 static ON_TAIR_STRINGS: LuaScript = lua_script!(
     "value_base.lua",
     "exstring_expiry.lua",
+    "value_left.lua",
     "transaction_keys.lua",
     "transaction_exstring.lua",
     "transaction.lua"
@@ -34,6 +36,7 @@ static ON_TAIR_STRINGS: LuaScript = lua_script!(
 static ON_BOTH: LuaScript = lua_script!(
     "value_base.lua",
     "exstring_expiry.lua",
+    "value_left.lua",
     "transaction_keys.lua",
     "transaction_hash.lua",
     "transaction_moved.lua",
@@ -164,9 +167,8 @@ fn part(command: Command, Part { expected, action, .. }: &Part) -> Command {
         Some(stored) => base_bytes(command.arg(stored.version), &stored.value),
         None => command.arg("").arg(""),
     };
-    let written = |command: Command, new: &NewValue| {
-        expiry(command.arg(&new.value).arg(new.write_id.0), new.expiry)
-    };
+    let written =
+        |command: Command, new: &NewValue| expiry(command.arg(&new.value).arg(new.write_id.0), new);
     let unwritten = |command: Command| [""; 4].into_iter().fold(command, Command::arg);
     match action {
         ValueAction::Swap { expected, new, .. } => {
@@ -235,7 +237,7 @@ fn response(
             let hint = "remove the value, and create it with a lower `initial_version`";
             Err(BackendError::new(BackendErrorKind::Server, text).with_hint(hint))
         }
-        [b"found", lock, ref values @ ..] if values.len() == 3 * transaction.parts.len() => {
+        [b"found", lock, ref values @ ..] if values.len() == 4 * transaction.parts.len() => {
             let loss = match lock {
                 b"held" => None,
                 b"missing" => Some(LossReason::KeyMissing),
@@ -249,9 +251,10 @@ fn response(
                 let (version, write_id) =
                     (version_in(words[0]).ok_or_else(invalid)?, number(words[2]));
                 let write_id = write_id.map(WriteId);
-                Ok(Some(StoredValue { value: words[1].into(), version, write_id }))
+                let remaining = time_left(words[3]);
+                Ok(Some(StoredValue { value: words[1].into(), version, write_id, remaining }))
             };
-            let found = values.chunks(3).zip(&transaction.parts).map(stored);
+            let found = values.chunks(4).zip(&transaction.parts).map(stored);
             found.collect::<Result<_, _>>().map(|found| Response::Values { found, loss })
         }
         _ => return None,

@@ -215,7 +215,7 @@ fn large_record_is_not_sent_again_after_an_unknown_error() {
     thread_local!(static COPIES: Cell<u32> = const { Cell::new(0) });
     let client = client(|op| match op {
         Op::Value(op) if op.action == ValueAction::Read => {
-            Ok(Response::Current(StoredValue { value: [0].into(), version: 1, write_id: None }))
+            Ok(Response::Current(StoredValue::new([0].into(), 1, None)))
         }
         Op::Value(_) => {
             COPIES.set(COPIES.get() + 1);
@@ -226,7 +226,7 @@ fn large_record_is_not_sent_again_after_an_unknown_error() {
     });
     let lock = LockOptions::new(key());
     let call = RecordCall::new(&client, lock, key(), Codec::BYTES, Expiry::Persist).unwrap();
-    let edited = at_once(call.edit::<Guard>(|_| Expiry::Keep, |_| Ok(Some(vec![7; 1 << 20]))));
+    let edited = at_once(call.edit::<Guard>(|_| Expiry::Kept, |_| Ok(Some(vec![7; 1 << 20]))));
     assert!(edited.unwrap_err().to_string().contains("purple teapot"));
     assert_eq!(COPIES.get(), 1);
 }

@@ -50,7 +50,9 @@ impl Store {
         let key = &op.key;
         let held = self.stored(key, now)?.cloned();
         match (&op.action, held) {
-            (ValueAction::Read, held) => Ok(held.map_or(Response::KeyMissing, Response::Current)),
+            (ValueAction::Read, _) => {
+                Ok(self.read(key, now)?.map_or(Response::KeyMissing, Response::Current))
+            }
             (ValueAction::Swap { .. } | ValueAction::Remove { .. }, None) => {
                 Ok(Response::KeyMissing)
             }
@@ -78,7 +80,7 @@ impl Store {
                 self.check_expiry(key, &op.action, now)?;
                 self.write(key, new, version, now)
             }
-            (ValueAction::Overwrite { new, .. }, None) if new.expiry == Expiry::Keep => {
+            (ValueAction::Overwrite { new, .. }, None) if new.expiry == Expiry::Kept => {
                 Ok(Response::KeyMissing)
             }
             (ValueAction::Create { new, first } | ValueAction::Overwrite { new, first }, None) => {
@@ -105,6 +107,17 @@ impl Store {
                 Err(BackendError::new(BackendErrorKind::WrongType, text))
             }
         }
+    }
+
+    /// As [`stored`](Self::stored), with the time that the value has left.
+    pub(super) fn read(
+        &self,
+        key: &Key,
+        now: Timestamp,
+    ) -> Result<Option<StoredValue>, BackendError> {
+        let end = self.expires(key, now).filter(|end| *end != Timestamp::NEVER);
+        let remaining = end.map(|end| end.since(now));
+        Ok(self.stored(key, now)?.map(|stored| StoredValue { remaining, ..stored.clone() }))
     }
 
     /// Stores a versioned value at `key` that never expires, as another program might.
@@ -147,17 +160,20 @@ impl Store {
         now: Timestamp,
     ) -> Result<Response, BackendError> {
         self.writable()?;
-        let expires = match new.expiry {
+        let replaced = self.stored(key, now)?;
+        let on_replace =
+            |old: &StoredValue| new.trigger.on_replace(new.expiry, old.value != new.value);
+        let expires = match replaced.map_or(new.expiry, on_replace) {
             Expiry::Unstated | Expiry::Persist => Timestamp::NEVER,
             Expiry::After(lifetime) => now + lifetime,
-            Expiry::Keep => self.expires(key, now).unwrap_or(Timestamp::NEVER),
+            Expiry::Kept => self.expires(key, now).unwrap_or(Timestamp::NEVER),
         };
         // Larger versions come from other programs, and no clock comes near them.
         if version < 1 << 52 {
             self.max_version = self.max_version.max(version);
         }
         let NewValue { value, write_id, .. } = new.clone();
-        let value = Value::Versioned(StoredValue { value, version, write_id: Some(write_id) });
+        let value = Value::Versioned(StoredValue::new(value, version, Some(write_id)));
         self.keys.insert(key.clone(), Entry { value, expires });
         Ok(Response::Written(version))
     }

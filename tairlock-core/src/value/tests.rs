@@ -1,6 +1,7 @@
 //! Tests of the options of a value, and of its codecs.
 
 use super::*;
+use crate::ConfigError;
 use crate::Error;
 
 fn request() -> ValueRequest {
@@ -60,7 +61,7 @@ fn decode_error_has_the_codec_and_128_bytes() {
 fn debug_of_a_value_shows_only_its_length() {
     let value = || bytes("AB");
     for text in [
-        format!("{:?}", StoredValue { value: value(), version: 1, write_id: None }),
+        format!("{:?}", StoredValue::new(value(), 1, None)),
         format!("{:?}", request().new_value(value(), WriteId(1))),
         format!("{:?}", FencedValue { value: value(), fence: 1 }),
         format!("{:?}", Change::Write(value())),

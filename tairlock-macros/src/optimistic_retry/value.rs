@@ -7,8 +7,14 @@ use syn::{
     PathArguments, Signature, Type, WherePredicate, spanned::Spanned, visit::Visit,
 };
 
-use super::value_options::Options;
-use crate::syntax::{arguments::argument_names, validate::Errors, written_type::without_groups};
+use super::{
+    options::{self, After, Expire},
+    value_options::Options,
+};
+use crate::syntax::{
+    arguments::argument_names, option_table::Provided, validate::Errors,
+    written_type::without_groups,
+};
 
 /// The parameter that is marked `#[value]`.
 pub(crate) struct ValueParam {
@@ -200,6 +206,19 @@ fn take_lifetimes(sig: &mut Signature, ty: &Type) {
 }
 
 impl ValueParam {
+    /// Returns its `expire`, and the `after` that applies to that. Each is its own, or else the `common` one.
+    pub(crate) fn expiry<'a>(
+        &'a self,
+        common: &'a options::Options,
+    ) -> (Option<&'a Provided<Expire>>, Option<&'a Provided<After>>) {
+        match self.options.expire.as_ref().or(common.expire.as_ref()) {
+            Some(expire) if !expire.value.is_keep() => {
+                (Some(expire), self.options.after.as_ref().or(common.after.as_ref()))
+            }
+            expire => (expire, None),
+        }
+    }
+
     /// Returns the span of `T`.
     pub(crate) fn ty_span(&self) -> Span {
         self.ty.span()

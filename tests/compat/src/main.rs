@@ -67,6 +67,10 @@ async fn run(client: &Client, verb: &str, key: &str, rest: &[&str]) -> Result<St
             map.update_or(BTreeMap::new(), insert).await?;
             "inserted".to_owned()
         }
+        ("clear-and-keep", []) => {
+            let clear = |map: &mut BTreeMap<_, _>| Ok::<_, Error>(std::mem::take(map));
+            map.expire(tairlock::Expiry::Keep).update(clear).await?.len().to_string()
+        }
         ("read", []) => match map.read().await? {
             Some(read) => format!("{} {:?}", read.version, read.value),
             None => "none".to_owned(),

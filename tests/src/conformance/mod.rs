@@ -327,6 +327,9 @@ const SINGLE_SERVER_CASES: &[(&str, Case)] = &[
     ("foreign type is named in the error", |context| {
         ways::both(context, values::foreign_type_is_named_in_the_error)
     }),
+    ("only the chosen calls set an expiry", |context| {
+        ways::both(context, values::only_the_chosen_calls_set_an_expiry)
+    }),
     ("write sets its expiry", |context| ways::both(context, values::write_sets_its_expiry)),
     ("unchanged or failed update writes nothing", |context| {
         ways::both(context, values::unchanged_or_failed_update_writes_nothing)

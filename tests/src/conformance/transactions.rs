@@ -2,7 +2,7 @@
 
 use std::{slice, thread, time::Duration};
 
-use tairlock::{BackendErrorKind, ConfigError, Error, Expiry, Lease};
+use tairlock::{After, BackendErrorKind, ConfigError, Error, Expiry, Lease};
 
 use super::{Context, elsewhere, take};
 use crate::{
@@ -67,13 +67,23 @@ pub(super) fn have_an_expiry_each(context: Context<'_>) {
     let error = write(&*client, &one_unstated, None, &["2"; 2]).expect_err("it has an expiry");
     assert!(error.to_string().contains("keep` has an expiry"), "{error}");
     assert_eq!(read(&*client, &all), ["1"; 3]);
-    let expiries = [Expiry::Persist, Expiry::Keep, Expiry::After(hour * 9)];
+    let expiries = [Expiry::Persist, Expiry::Kept, Expiry::After(hour * 9)];
     let all: Vec<_> = all.into_iter().zip(expiries).map(|(it, expiry)| it.expire(expiry)).collect();
     write(&*client, &all, None, &["2"; 3]).expect("changed");
     let ttl = |at: usize| context.test_server.ttl(&all[at].key).expect("a value");
     assert_eq!(ttl(0), Duration::MAX);
     assert!((hour / 2..hour * 2).contains(&ttl(1)), "{:?}", ttl(1));
     assert!((hour * 8..hour * 10).contains(&ttl(2)), "{:?}", ttl(2));
+
+    let day = Expiry::After(hour * 24);
+    let choices = [After::Creation(day), After::Change(day), After::Access(day)];
+    let chosen =
+        Vec::from_iter(all.iter().zip(choices).map(|(it, after)| it.clone().expire_after(after)));
+    for (new, expected) in [("3", [false, false, true]), ("4", [false, true, true])] {
+        write(&*client, &expiring, None, &["3"; 3]).expect("changed");
+        write(&*client, &chosen, None, &[new; 3]).expect("changed");
+        assert_eq!([0, 1, 2].map(|at| ttl(at) > hour * 2), expected, "{new}");
+    }
 }
 
 /// Another client changes a value that the body only reads: its version, its bytes alone, and whether it exists.

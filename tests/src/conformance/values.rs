@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use tairlock::{BackendErrorKind, Error, Expiry, Snapshot};
+use tairlock::{After, BackendErrorKind, Error, Expiry, Snapshot};
 
 use super::{take, ways::ValueContext};
 use crate::driver::Value;
@@ -128,7 +128,7 @@ pub(super) fn write_sets_its_expiry(context: ValueContext<'_>) {
     let client = context.client();
     let ttl = || context.test_server.ttl(&context.key("k")).expect("it is there");
     let with = |expiry| client.value(&context.value_options("k").expire(expiry));
-    let (stays, keeps) = (with(Expiry::Persist), with(Expiry::Keep));
+    let (stays, keeps) = (with(Expiry::Persist), with(Expiry::Kept));
     let minute = with(Expiry::After(Duration::from_secs(60)));
     let hour = Duration::from_secs(3600);
     let mut change = |bytes: &mut Vec<u8>| {
@@ -167,7 +167,7 @@ pub(super) fn write_sets_its_expiry(context: ValueContext<'_>) {
         unstated.overwrite(b"y").map(drop),
     ] {
         let error = refused.expect_err("it has an expiry").to_string();
-        assert!(error.contains("`expire = keep`, `expire = persist`"), "{error}");
+        assert!(error.contains("`expire = keep` if it must still expire on time"), "{error}");
     }
     assert_eq!(read_existing(&*unstated).version, version);
     assert!(ttl() <= Duration::from_secs(60), "{:?}", ttl());
@@ -196,6 +196,50 @@ pub(super) fn write_sets_its_expiry(context: ValueContext<'_>) {
     for refused in [Duration::ZERO, Duration::from_micros(999), Duration::MAX] {
         let error = with(Expiry::After(refused)).create(b"").expect_err("refused");
         assert!(matches!(error, Error::Config(_)), "{error}");
+    }
+}
+
+pub(super) fn only_the_chosen_calls_set_an_expiry(context: ValueContext<'_>) {
+    const HOUR: Duration = Duration::from_secs(3_600);
+    let client = context.client();
+    let with = |after| client.value(&context.value_options("k").expire_after(after));
+    let (hourly, plain) = (with(After::Access(HOUR.into())), with(After::Access(Expiry::Kept)));
+    let hours_left = || {
+        let (stored, read) = (context.test_server.ttl(&context.key("k")), read_existing(&*plain));
+        let stored = stored.filter(|it| *it != Duration::MAX);
+        let hours = |left: Duration| left.div_duration_f64(HOUR).round() as u64;
+        assert_eq!(read.remaining.map(hours), stored.map(hours));
+        stored.map(hours)
+    };
+    for (expiry, set) in [(Expiry::After(HOUR * 9), Some(9)), (Expiry::Persist, None)] {
+        // With each choice: whether an unchanged value gets the expiry, and whether a changed one does.
+        for (after, is_set) in [
+            (After::Creation(expiry), [false, false]),
+            (After::Change(expiry), [false, true]),
+            (After::Access(expiry), [true, true]),
+        ] {
+            let value = with(after);
+            let write = |way, new: &[u8], version| {
+                let mut change = |bytes: &mut Vec<u8>| Ok(new.clone_into(bytes));
+                match (way, version) {
+                    (0, _) => value.update_or(new, &mut change),
+                    (1, _) => value.overwrite(new).map(drop),
+                    (_, Some(version)) => value.compare_and_set(new, version).map(drop),
+                    (_, None) => value.create(new).map(drop),
+                }
+                .expect("a write");
+            };
+            for way in 0..3 {
+                context.test_server.delete(&context.key("k"));
+                write(way, b"new", None);
+                assert_eq!(hours_left(), set, "{after:?}, way {way}");
+                for (new, is_set) in [b"old", b"new"].into_iter().zip(is_set) {
+                    write(way, new, Some(hourly.overwrite(b"old").expect("overwrite")));
+                    let expected = if is_set { set } else { Some(1) };
+                    assert_eq!(hours_left(), expected, "{after:?}, way {way}, {new:?}");
+                }
+            }
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use tairlock::{Error, Expiry, Snapshot};
+use tairlock::{After, Error, Expiry, Snapshot};
 
 use super::TestClient;
 
@@ -18,7 +18,7 @@ pub struct ValueOptions {
     /// The key, without the client's prefix.
     pub key: Vec<u8>,
     /// See the driver's `Versioned`.
-    pub expiry: Expiry,
+    pub expiry: After<Expiry>,
     /// See the driver's `Versioned`; by the server's clock unless named.
     pub initial_version: Option<u64>,
     /// See the driver's `Versioned`.
@@ -33,15 +33,21 @@ impl ValueOptions {
     /// A value without `expire`, with more than enough attempts and time for it.
     #[must_use]
     pub fn new(key: impl AsRef<[u8]>) -> Self {
-        let expiry = Expiry::default();
+        let expiry = After::Access(Expiry::default());
         let timeout = Duration::from_secs(60);
         let key = key.as_ref().to_vec();
         Self { key, expiry, initial_version: None, attempts: 10_000, timeout, by_attribute: false }
     }
 
-    /// With this expiry.
+    /// With an expiry that every access sets.
     #[must_use]
-    pub fn expire(self, expiry: Expiry) -> Self {
+    pub fn expire(self, expiry: impl Into<Expiry>) -> Self {
+        self.expire_after(After::Access(expiry.into()))
+    }
+
+    /// With an expiry that the chosen calls set.
+    #[must_use]
+    pub fn expire_after(self, expiry: After<Expiry>) -> Self {
         Self { expiry, ..self }
     }
 

@@ -72,7 +72,7 @@ fn push(client: &dyn TestClient, options: &ValueOptions) -> Result<(), Error> {
 }
 
 fn expiring(key: &str) -> ValueOptions {
-    ValueOptions { expiry: Expiry::After(HOUR), ..ValueOptions::new(key) }
+    ValueOptions::new(key).expire(HOUR)
 }
 
 fn lock(key: &str) -> LockOptions {
@@ -286,7 +286,7 @@ fn value_that_expires_is_doubted_after_an_eviction(driver: &dyn Driver) {
     assert_refused(push(&*client, &expiring("cart")), "not have expired");
     assert_refused(client.value(&expiring("cart")).create(b"x"), "not have expired");
     push(&*client, &ValueOptions::new("stock")).expect("a value without an expiry");
-    let brief = ValueOptions { expiry: Duration::from_secs(1).into(), ..expiring("token") };
+    let brief = expiring("token").expire(Duration::from_secs(1));
     wait_until("the end of the doubt", || push(&*client, &brief).is_ok());
     client.value(&expiring("cart")).overwrite(b"a").expect("a value that the program states");
     push(&*client, &expiring("cart")).expect("an update of the restored value");

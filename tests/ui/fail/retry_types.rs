@@ -7,7 +7,7 @@ async fn attempts(#[value] _n: &mut u64) -> Result<(), Error> {
     Ok(())
 }
 
-#[optimistic_retry(key = "a", expire = "many".len())]
+#[optimistic_retry(key = "a", expire = "many".len(), after = change)]
 async fn expire(#[value] _n: &mut u64) -> Result<(), Error> {
     Ok(())
 }

@@ -138,7 +138,7 @@ impl Idempotency {
     /// # Cancel safety
     /// If the future is dropped, the record may be removed or not.
     pub async fn forget_run(&self, run: &RequestRun) -> Result<bool, Error> {
-        report(self.settle(run, None, Expiry::Keep).await)
+        report(self.settle(run, None, Expiry::Kept).await)
     }
 
     /// Returns the key of the record that decides about a request: a former key, if only that has one.

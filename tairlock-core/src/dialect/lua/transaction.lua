@@ -77,7 +77,7 @@ local function main(args)
   local reply = {'found', lock}
   for i = 1, count do
     local held = found[i] or {'', ''}
-    reply[3 * i], reply[3 * i + 1], reply[3 * i + 2] = held[1], held[2], held[3] or ''
+    reply[4 * i - 1], reply[4 * i], reply[4 * i + 1], reply[4 * i + 2] = held[1], held[2], held[3] or '', keys[i].left()
   end
   return reply
 end

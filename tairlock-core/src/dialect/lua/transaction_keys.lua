@@ -5,6 +5,7 @@ keys[#keys + 1] = {
   kind = function() local kind = redis.call('TYPE', KEYS[1]) return kind.ok or kind end,
   remove = function() redis.call('DEL', KEYS[1]) end,
   ttl = function() return redis.call('PTTL', KEYS[1]) end,
+  left = function() return time_left(redis.pcall('PTTL', KEYS[1])) end,
   token = function() return redis.call('GET', KEYS[1]) end,
   permits = function(token) return redis.call('HGET', KEYS[1], token) end,
 }

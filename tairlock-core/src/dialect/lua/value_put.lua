@@ -21,4 +21,4 @@ else
   version = ARGV[2]
 end
 redis.call('HSET', KEYS[1], 'version', version, 'value', ARGV[3], 'mark', ARGV[4])
-return with_expiry(ARGV[5], {'done', version})
+return with_expiry(expiry_of(ARGV[5], held[2], ARGV[3]), {'done', version})

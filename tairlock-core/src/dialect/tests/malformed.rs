@@ -60,7 +60,7 @@ fn decoders() -> Vec<(CommandSet, Op, Vec<Reply>)> {
         (Valkey, Op::ForceRelease(key()), vec![error("WRONGTYPE no"), zero()]),
         (Tair, read(), vec![unknown()]),
         (Tair, values::op(overwrite()), vec![word("far", &[])]),
-        (Tair, swap(7, Expiry::Keep), vec![word("far", &[])]),
+        (Tair, swap(7, Expiry::Kept), vec![word("far", &[])]),
     ];
     let on_each = |op: &Op| [Scripts, Tair, Valkey].map(|set| (set, op.clone(), Vec::new()));
     first.iter().flat_map(on_each).chain(later).collect()

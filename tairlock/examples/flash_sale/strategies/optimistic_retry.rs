@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tairlock::{Client, Expiry, Versioned, optimistic_retry};
+use tairlock::{After, Client, Versioned, optimistic_retry};
 
 use super::{PAYMENT, Sale, SaleFuture, Strategy};
 use crate::shop::Shop;
@@ -30,7 +30,7 @@ impl Strategy for Retried {
     }
 }
 
-#[optimistic_retry(key = "versioned:{sku}", expire = EXPIRY, max_attempts = 10_000, timeout = 60)]
+#[optimistic_retry(key = "versioned:{sku}", expire = EXPIRY, after = change, max_attempts = 10_000, timeout = 60)]
 async fn sell(#[value] stock: &mut u64, sku: &str) -> anyhow::Result<Sale> {
     let Some(left) = stock.checked_sub(1) else { return Ok(Sale::SoldOut) };
     tokio::time::sleep(PAYMENT).await;
@@ -40,5 +40,5 @@ async fn sell(#[value] stock: &mut u64, sku: &str) -> anyhow::Result<Sale> {
 
 /// Returns the stock of this strategy.
 pub(crate) fn stock(client: &Client, sku: &str) -> Versioned<u64> {
-    client.versioned(format!("versioned:{sku}")).expire(Expiry::After(EXPIRY))
+    client.versioned(format!("versioned:{sku}")).expire(After::Change(EXPIRY))
 }

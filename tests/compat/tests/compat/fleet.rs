@@ -1,8 +1,9 @@
 //! The last release and this tree on one server, each as a process of `src/main.rs`.
 
-use std::{collections::BTreeMap, path::Path, process::Command, thread};
+use std::{collections::BTreeMap, path::Path, process::Command, thread, time::Duration};
 
-use tairlock_tests::{Server, deployment::Replicated};
+use tairlock_sync::{After, Error};
+use tairlock_tests::{HANG_TIMEOUT, Server, deployment::Replicated};
 
 use crate::{
     raw, redis,
@@ -84,6 +85,7 @@ fn share(server: &Server, old: Member<'_>, new: Member<'_>) {
         requests_pass(first, second);
         server.flush();
     }
+    expiries_pass(server, old);
     holders_exclude_each_other(server, old, new);
     contend("bank", &[old, new, old, new].map(|member| (member, "transfer")));
     for member in [old, new] {
@@ -110,6 +112,26 @@ fn values_pass(first: Member<'_>, second: Member<'_>) {
     assert_eq!(first.run(&["set-fenced", "report", "first", "7"]), "set");
     assert_eq!(second.run(&["set-fenced", "report", "late", "6"]), "stale 7");
     assert_eq!(second.run(&["get-fenced", "report"]), "7 first");
+}
+
+/// The release reads and keeps what each choice of `after` has written.
+fn expiries_pass(server: &Server, old: Member<'_>) {
+    let hours = |count: u64| Duration::from_secs(count * 3_600);
+    let client = tairlock_sync::Client::connect(server.url()).expect("a client");
+    let map = client.versioned::<BTreeMap<String, String>>("window").default(BTreeMap::new());
+    let choices = [
+        After::Creation(hours(1)),
+        After::Creation(hours(2)),
+        After::Change(hours(3)),
+        After::Access(hours(4)),
+    ];
+    for (after, expected) in choices.into_iter().zip([1, 1, 3, 4]) {
+        let insert = |map: &mut BTreeMap<_, _>| Ok::<_, Error>(map.insert("a".into(), "1".into()));
+        map.clone().expire(after).timeout(HANG_TIMEOUT).update(insert).expect("an update");
+        assert_eq!(old.run(&["clear-and-keep", "window"]), "1");
+        let left = map.read().expect("a read").and_then(|it| it.remaining).expect("an expiry");
+        assert!((hours(expected - 1)..=hours(expected)).contains(&left), "{after:?}: {left:?}");
+    }
 }
 
 fn transfers_pass(first: Member<'_>, second: Member<'_>) {

@@ -73,7 +73,8 @@ async fn unknown_outcome_expires_if_its_run_allows_reruns() {
 #[tokio::test]
 async fn first_refusal_removes_the_expiry_of_a_record_and_nothing_else() {
     let store = TestStore::new();
-    let record = store.client().versioned_with(RECORD, Codec::BYTES).expire(DAY.into());
+    let record =
+        store.client().versioned_with(RECORD, Codec::BYTES).expire(tairlock::After::Access(DAY));
     let begun = b"begun 0000000000000001 name=pay began=5\n".to_vec();
     let version = record.create(&begun).await.unwrap();
     for _ in 0..3 {

@@ -11,7 +11,7 @@ async fn only_the_id_of_a_transfer_expires() {
     async fn transfer(
         #[value(default = credit)] from: &mut i64,
         #[value] to: &mut i64,
-        #[value(expire = "300ms")] seen: &mut Option<bool>,
+        #[value(expire = "300ms", after = change)] seen: &mut Option<bool>,
         id: u32,
         credit: i64,
     ) -> Result<bool, Error> {
@@ -32,7 +32,7 @@ async fn only_the_id_of_a_transfer_expires() {
 
 #[test]
 fn options_of_a_value_replace_those_of_the_function() {
-    #[optimistic_retry(keys = ["count", "log"], default = 0, expire = "1s")]
+    #[optimistic_retry(keys = ["count", "log"], default = 0, expire = "1s", after = change)]
     fn note(
         #[value] count: &mut u32,
         #[value(default = String::new(), expire = persist, codec = text)] log: &mut String,

@@ -18,7 +18,7 @@ for_each_driver!(
 fn refused_expiry_hides_no_commit(driver: &dyn Driver) {
     for server in [Server::redis7, Server::redis62, Server::redis8, Server::valkey9] {
         let server = server().start().expect("a server");
-        let options = ValueOptions { expiry: tairlock::Expiry::Persist, ..ValueOptions::new("k") };
+        let options = ValueOptions::new("k").expire(tairlock::Expiry::Persist);
         let value = client_at(driver, server.url()).value(&options);
         value.create(b"0").expect("a new value");
         redis::cmd("ACL")

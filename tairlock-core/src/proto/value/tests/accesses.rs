@@ -55,7 +55,7 @@ fn lost_write_is_judged_by_the_stored_value() {
         (&overwrite, 9, "new", theirs, Err("unknown")),
         (&overwrite, 9, "other", None, Err("unknown")),
     ] {
-        let stored = StoredValue { value: bytes(value), version, write_id };
+        let stored = StoredValue::new(bytes(value), version, write_id);
         let written = outcome(op, [Err(lost()), Ok(Response::Current(stored))]).written(op);
         let written = written.map_err(|error| match error {
             Error::Conflict { expected: Some(READ), found, .. } if found == Some(version) => {
@@ -80,7 +80,7 @@ fn unexpected_reply_leaves_only_a_write_unknown() {
 #[test]
 fn read_and_removal_make_the_content_known() {
     let (read, remove) = (request().read(), request().remove(7));
-    let stored = StoredValue { value: bytes("5"), version: 7, write_id: None };
+    let stored = StoredValue::new(bytes("5"), 7, None);
     let found = outcome(&read, [Ok(Response::Current(stored.clone()))]);
     assert!(matches!(found.known(&read), CachedValue::Present(known) if known == stored));
     assert_eq!(found.read(&read).unwrap(), Some(stored));

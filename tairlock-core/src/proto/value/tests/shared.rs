@@ -109,6 +109,25 @@ fn updates_with_other_terms_are_committed_apart() {
 }
 
 #[test]
+fn updates_with_other_choices_for_one_expiry_are_committed_apart() {
+    let with =
+        |trigger| ValueRequest { trigger, ..request().expire(Expiry::After(ms(100))).unwrap() };
+    for triggers in [[Trigger::Creation, Trigger::Change], [Trigger::Change, Trigger::Creation]] {
+        let mut server = server();
+        let mut client = Client::new(&mut server);
+        let [mut first, mut second] = triggers.map(|it| client.update(&with(it)));
+        client.append(&mut first, "a", at(0));
+        assert!(client.poll(&mut second, at(0)).is_err(), "it waits until the write is sent");
+        client.commit(&mut server, at(0));
+        client.append(&mut second, "b", at(7));
+        assert!(client.poll(&mut second, at(7)).is_err(), "it starts the next commit");
+        client.commit(&mut server, at(7));
+        let changed_at = if triggers[0] == Trigger::Change { 0 } else { 7 };
+        assert_eq!(server.store.expires(&request().key, at(7)), Some(at(changed_at + 100)));
+    }
+}
+
+#[test]
 fn slow_computation_is_passed_and_runs_again() {
     let mut server = server();
     let mut client = Client::new(&mut server);

@@ -53,7 +53,7 @@ impl Simulation {
         let mut random = SplitMix64(seed).fork();
         let run = |id| {
             let client = usize::from(id % 5 == 0);
-            let expiry = if id % 7 == 0 { Expiry::Keep } else { Expiry::Persist };
+            let expiry = if id % 7 == 0 { Expiry::Kept } else { Expiry::Persist };
             let runtime = u64::from(id % 11 == 0);
             let options = UpdateOptions { timeout: LIMIT, scope, runtime, grants: 0 };
             let timeout = if id % 4 == 0 { ms(2) } else { ms(5_000) };

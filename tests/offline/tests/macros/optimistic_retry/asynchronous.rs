@@ -222,7 +222,7 @@ async fn every_expiry_is_supported() {
     const SOON: Duration = Duration::from_secs(60);
     macro_rules! with {
         ($name:ident, $expire:expr) => {
-            #[optimistic_retry(key = "ra:expire:{key}", expire = $expire, default = 0, using = client())]
+            #[optimistic_retry(key = "ra:expire:{key}", expire = $expire, after = change, default = 0, using = client())]
             async fn $name(#[value] n: &mut u64, key: &str) -> LockResult {
                 *n += 1;
                 Ok(())
@@ -238,7 +238,7 @@ async fn every_expiry_is_supported() {
         *n += 1;
         Ok(())
     }
-    #[optimistic_retry(key = "ra:expire:{key}", expire = persist, default = 0, using = client())]
+    #[optimistic_retry(key = "ra:expire:{key}", expire = persist, after = change, default = 0, using = client())]
     async fn stays(#[value] n: &mut u64, key: &str) -> LockResult {
         *n += 1;
         Ok(())

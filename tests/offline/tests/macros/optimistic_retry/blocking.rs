@@ -132,13 +132,13 @@ fn every_option_is_supported() {
         |n| Ok(format!("{n:x}").into_bytes()),
         |bytes| Ok(u32::from_str_radix(std::str::from_utf8(bytes)?, 16)?),
     );
-    #[optimistic_retry(key = "rb:hex", codec = HEX, default = start, expire = persist, using = client())]
+    #[optimistic_retry(key = "rb:hex", codec = HEX, default = start, expire = persist, after = change, using = client())]
     fn hex(#[value] n: &mut u32, start: u32) -> LockResult<u32> {
         *n += 1;
         Ok(*n)
     }
     #[optimistic_retry(
-        key = format!("rb:text:{}", "a"), codec = text, expire = Expiry::After(Duration::from_secs(9)),
+        key = format!("rb:text:{}", "a"), codec = text, expire = Expiry::After(Duration::from_secs(9)), after = change,
         max_attempts = 2 + 1, timeout = Duration::from_secs(1), using = client(), or_else = |_| None,
         crate = ::tairlock_sync,
     )]

@@ -69,7 +69,7 @@ async fn user_modules_do_not_shadow_crates() {
         mod core {}
         enum Result {}
         enum Option {}
-        #[::tairlock::optimistic_retry(key = "rh:m18:{a}", timeout = "1s", expire = 5, default = 0, using = crate::client())]
+        #[::tairlock::optimistic_retry(key = "rh:m18:{a}", timeout = "1s", expire = 5, after = change, default = 0, using = crate::client())]
         pub(super) async fn body(
             #[value] n: &mut u8,
             a: u8,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::api::{
-    Client, Confirm, Error, Lease, Values, optimistic_retry,
+    After, Client, Confirm, Error, Lease, Operation, Values, optimistic_retry,
     testing::{Fault, TestStore},
 };
 use crate::{
@@ -33,7 +33,7 @@ const fn add_one(n: &mut i64) -> Result<(), Error> {
 
 functions! {
     #[optimistic_retry(
-        key = "k", default = 0, expire = LIFETIME, confirm = BY_ONE, max_attempts = 1,
+        key = "k", default = 0, expire = LIFETIME, after = access, confirm = BY_ONE, max_attempts = 1,
         using = client
     )]
     fn single(client: &Client, #[value] n: &mut i64) -> Result<(), Error> {
@@ -48,7 +48,7 @@ functions! {
         client: &Client,
         lease: &Lease,
         #[value] _first: &mut i64,
-        #[value(expire = LIFETIME)] n: &mut i64,
+        #[value(expire = LIFETIME, after = access)] n: &mut i64,
     ) -> Result<(), Error> {
         add_one(n)
     }
@@ -57,7 +57,7 @@ functions! {
 async fn update(way: Way, client: &Client, lease: &Lease) -> Result<(), Error> {
     let first = client.versioned::<i64>("a").default(0).max_attempts(1);
     // The options come first, because another codec must keep them.
-    let value = client.versioned::<()>("k").expire(LIFETIME.into()).confirm(BY_ONE);
+    let value = client.versioned::<()>("k").expire(After::Access(LIFETIME)).confirm(BY_ONE);
     let value = value.max_attempts(1).integer().default(0);
     match way {
         Way::Single => call!(value.update(add_one)),
@@ -132,7 +132,7 @@ async fn option_or_key_that_cannot_work_fails_each_write() {
     ));
     assert_eq!(call!(value("cart:").read()).unwrap().or(call!(value("k").read()).unwrap()), None);
 
-    let kept = other.client().versioned::<i64>("k").expire(LIFETIME.into());
+    let kept = other.client().versioned::<i64>("k").expire(After::Access(LIFETIME));
     call!(kept.create(&1)).unwrap();
     run!(other, kept.clone().expire(super::api::Expiry::Keep).overwrite(&2)).unwrap();
     assert_eq!(
@@ -147,9 +147,10 @@ async fn stated_expiry_is_set_on_a_value_that_stays_the_same() {
         [true, false].into_iter().flat_map(|it| [(it, None), (it, Some(LIFETIME * 2))])
     {
         let store = TestStore::new();
-        let seat = store.client().versioned::<i64>("k").expire(LIFETIME.into());
+        let seat = store.client().versioned::<i64>("k").expire(After::Access(LIFETIME));
         call!(seat.create(&7)).unwrap();
-        let seat = seat.expire(expiry.map_or(super::api::Expiry::Persist, Into::into));
+        let seat =
+            seat.expire(After::Access(expiry.map_or(super::api::Expiry::Persist, Into::into)));
         call!(seat.update(|_| Err::<(), _>(Error::Closed))).unwrap_err();
         assert_eq!(ttl(store.server(), "k"), Some(LIFETIME));
         match is_alone {
@@ -157,6 +158,53 @@ async fn stated_expiry_is_set_on_a_value_that_stays_the_same() {
             false => call!(Values::new(seat).update(|_| Ok::<_, Error>(()))).unwrap(),
         }
         assert_eq!(ttl(store.server(), "k"), expiry.or(Some(Duration::MAX)));
+    }
+}
+
+#[tokio::test]
+async fn chosen_calls_set_the_expiry_under_a_guard_and_after_a_lost_reply() {
+    let long = LIFETIME * 2;
+    for (after, is_set) in [
+        (After::Creation(long), [false, false]),
+        (After::Change(long), [false, true]),
+        (After::Access(long), [true, true]),
+    ] {
+        for (way, (new, is_set)) in
+            (0..4).flat_map(|way| [7, 8].into_iter().zip(is_set).map(move |it| (way, it)))
+        {
+            let store = TestStore::new();
+            let value = store.client().versioned::<i64>("k");
+            let version = call!(value.clone().expire(After::Access(LIFETIME)).create(&7)).unwrap();
+            let (value, guard) =
+                (value.expire(after), call!(store.client().lock("g").acquire()).unwrap());
+            let guarded = Values::new(value.clone()).guarded_by(guard.lease());
+            let change = |n: &mut i64| Ok::<_, Error>(*n = new);
+            store.inject(Fault::disconnected().during(Operation::Write));
+            match way {
+                0 => run!(store, value.update(change)).unwrap(),
+                1 => run!(store, guarded.update(change)).unwrap(),
+                2 => _ = run!(store, value.overwrite(&new)).unwrap(),
+                _ => _ = run!(store, value.compare_and_set(&new, version)).unwrap(),
+            }
+            let remaining = call!(guarded.read()).unwrap().unwrap().remaining;
+            assert_eq!(remaining, ttl(store.server(), "k"));
+            assert_eq!(remaining > Some(LIFETIME), is_set, "{after:?}, way {way}, {new}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn window_begins_anew_at_the_moment_of_its_expiry() {
+    let store = TestStore::new();
+    let window = store.client().versioned::<i64>("k").default(0).expire(After::Creation(LIFETIME));
+    let tick = Duration::from_millis(1);
+    for (wait, count, left) in
+        [(tick, 1, LIFETIME), (LIFETIME - tick, 2, tick), (tick, 1, LIFETIME)]
+    {
+        call!(store.advance(wait));
+        call!(window.update(add_one)).unwrap();
+        let read = call!(window.read()).unwrap().unwrap();
+        assert_eq!((read.value, read.remaining), (count, Some(left)));
     }
 }
 

@@ -13,8 +13,8 @@ async fn stored<T: tairlock::DefaultCodec>(fleet: &Fleet, key: &str) -> T {
     fleet.store.client().versioned(key).read().await.unwrap().unwrap().value
 }
 
-#[optimistic_retry(key = "calls:{user}:{minute}", default = 0, expire = "2m")]
-async fn count_call(#[value] calls: &mut u32, user: u64, minute: u64) -> anyhow::Result<u32> {
+#[optimistic_retry(key = "calls:{user}", default = 0, expire = "1h", after = creation)]
+async fn count_call(#[value] calls: &mut u32, user: u64) -> anyhow::Result<u32> {
     *calls += 1;
     Ok(*calls)
 }
@@ -24,11 +24,11 @@ fn rate_limit_meets_the_ordinary_events() {
     // The page says that a call that fails may still be counted.
     meet_events(&[(LOST_REPLIES, Harm::Repeated, 1)], async |fleet| {
         let call = async |_, _| {
-            fleet.aim_at_write("calls:7:0");
-            count_call(7, 0).await.map(drop)
+            fleet.aim_at_write("calls:7");
+            count_call(7).await.map(drop)
         };
         fleet.serve(call).await;
-        fleet.record_sum(stored(fleet, "calls:7:0").await);
+        fleet.record_sum(stored(fleet, "calls:7").await);
     });
     assert_printed(PAGE, &["count_call"]);
 }

@@ -2,26 +2,65 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tairlock::{Codec, Error, Expiry, optimistic_retry, testing::TestStore};
+use tairlock::{After, Codec, Error, Expiry, optimistic_retry, testing::TestStore};
 
 use crate::secs;
 
-#[optimistic_retry(key = "calls:{user}:{minute}", default = 0, expire = "2m")]
-async fn count_call(#[value] calls: &mut u32, user: u64, minute: u64) -> anyhow::Result<u32> {
+#[optimistic_retry(key = "calls:{user}", default = 0, expire = "1h", after = creation)]
+async fn count_call(#[value] calls: &mut u32, user: u64) -> anyhow::Result<u32> {
     *calls += 1;
     Ok(*calls)
+}
+
+#[optimistic_retry(key = "seat:{seat}", expire = "5m", after = change)]
+async fn hold(#[value] holder: &mut Option<u64>, seat: u32, user: u64) -> anyhow::Result<bool> {
+    Ok(*holder.get_or_insert(user) == user)
+}
+
+#[optimistic_retry(key = "seat:{seat}", expire = persist, after = access)]
+async fn sell(#[value] holder: &mut u64, seat: u32, user: u64) -> anyhow::Result<()> {
+    anyhow::ensure!(*holder == user, "another user holds the seat");
+    Ok(())
+}
+
+#[optimistic_retry(key = "session:{id}", expire = "30m", after = access)]
+async fn user_of(#[value] user: &mut u64, id: &str) -> anyhow::Result<u64> {
+    Ok(*user)
+}
+
+async fn remaining(store: &TestStore, key: &str) -> Option<u64> {
+    let snapshot = store.client().versioned::<u64>(key).read().await.unwrap();
+    snapshot.unwrap().remaining.map(|it| it.as_secs())
 }
 
 #[tokio::test]
 async fn counter_that_is_created_again_still_expires() -> anyhow::Result<()> {
     let store = TestStore::new();
-    let counter = store.client().versioned::<u32>("calls:7:0");
     for _ in 0..2 {
-        assert_eq!(store.run(count_call(7, 0)).await?, 1);
-        assert_eq!(store.run(count_call(7, 0)).await?, 2);
-        store.advance(secs(121)).await;
-        assert!(counter.read().await?.is_none());
+        assert_eq!(store.run(count_call(7)).await?, 1);
+        store.advance(secs(600)).await;
+        assert_eq!(store.run(count_call(7)).await?, 2);
+        assert_eq!(remaining(&store, "calls:7").await, Some(3_000));
+        store.advance(secs(3_000)).await;
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn seat_and_session_of_the_guide_expire_as_it_says() -> anyhow::Result<()> {
+    let store = TestStore::new();
+    let session = store.client().versioned::<u64>("session:a");
+    session.expire(After::Access(secs(1_800))).create(&7).await?;
+    assert!(store.run(hold(1, 7)).await?);
+    store.advance(secs(100)).await;
+    assert!(!store.run(hold(1, 8)).await? && store.run(sell(1, 8)).await.is_err());
+    assert_eq!(remaining(&store, "seat:1").await, Some(200));
+    store.run(sell(1, 7)).await?;
+    assert!(store.run(hold(1, 7)).await?);
+    assert_eq!(remaining(&store, "seat:1").await, None);
+    assert_eq!(remaining(&store, "session:a").await, Some(1_700));
+    assert_eq!(store.run(user_of("a")).await?, 7);
+    assert_eq!(remaining(&store, "session:a").await, Some(1_800));
     Ok(())
 }
 
@@ -29,7 +68,7 @@ async fn counter_that_is_created_again_still_expires() -> anyhow::Result<()> {
 async fn only_a_stated_expiry_replaces_the_stored_one() -> anyhow::Result<()> {
     let store = TestStore::new();
     let seats = ["unchanged", "renewed", "persisted"]
-        .map(|key| store.client().versioned::<u32>(key).expire(Expiry::After(secs(60))));
+        .map(|key| store.client().versioned::<u32>(key).expire(After::Access(secs(60))));
     for seat in &seats {
         seat.create(&7).await?;
     }
@@ -42,7 +81,7 @@ async fn only_a_stated_expiry_replaces_the_stored_one() -> anyhow::Result<()> {
     unstated.update(assign(7)).await?;
     let error = unstated.update(assign(8)).await.unwrap_err().to_string();
     assert!(error.contains("`unchanged` has an expiry"), "{error}");
-    seats[2].clone().expire(Expiry::Persist).update(assign(7)).await?;
+    seats[2].clone().expire(After::Access(Expiry::Persist)).update(assign(7)).await?;
 
     for expected in [[false, true, true], [false, false, true]] {
         store.advance(secs(40)).await;

@@ -4,6 +4,7 @@
 //! counts the errors with which callers have given up. A new rule or default may make no cell worse.
 //! Blocking programs are in `tests/tests/deployments/ordinary.rs`.
 
+mod expiry;
 mod locks;
 mod runs;
 mod values;

@@ -84,13 +84,13 @@ fn reservation_of_stock() {
 
 #[test]
 fn seat_that_is_held_and_sold() {
-    #[optimistic_retry(key = "seat:{seat}", expire = "5m")]
+    #[optimistic_retry(key = "seat:{seat}", expire = "5m", after = change)]
     async fn hold(#[value] owner: &mut Option<(u64, bool)>, seat: u64, user: u64) -> Result<()> {
         ensure!(owner.is_none_or(|it| it == (user, false)), "the seat is taken");
         *owner = Some((user, false));
         Ok(())
     }
-    #[optimistic_retry(key = "seat:{seat}", expire = persist)]
+    #[optimistic_retry(key = "seat:{seat}", expire = persist, after = change)]
     async fn sell(#[value] owner: &mut (u64, bool), seat: u64, user: u64) -> Result<()> {
         ensure!(owner.0 == user, "the hold has ended");
         owner.1 = true;
@@ -121,7 +121,7 @@ fn seat_that_is_held_and_sold() {
 
 #[test]
 fn window_of_attempts() {
-    #[optimistic_retry(key = "attempts", default = Vec::new(), expire = "1h")]
+    #[optimistic_retry(key = "attempts", default = Vec::new(), expire = "1h", after = creation)]
     async fn attempt(#[value] attempts: &mut Vec<u64>, id: u64) -> Result<()> {
         ensure!(attempts.len() < 60, "too many attempts");
         attempts.push(id);
@@ -142,7 +142,7 @@ fn window_of_attempts() {
 
 #[test]
 fn session_that_each_request_touches() {
-    #[optimistic_retry(key = "session", expire = "3m")]
+    #[optimistic_retry(key = "session", expire = "3m", after = access)]
     async fn touch(#[value] user: &mut u64) -> Result<u64> {
         Ok(*user)
     }
@@ -163,7 +163,7 @@ fn session_that_each_request_touches() {
             .store
             .client()
             .versioned::<u64>("session")
-            .expire(tairlock::Expiry::After(secs(180)));
+            .expire(tairlock::After::Access(secs(180)));
         session.create(&7).await.unwrap();
         Caller::CAREFUL.writing("session").call_each(fleet, request).await;
     });
