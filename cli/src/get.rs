@@ -3,6 +3,7 @@
 use std::{
     io::{self, IsTerminal as _},
     process::ExitCode,
+    time::Duration,
 };
 
 use anyhow::bail;
@@ -14,7 +15,10 @@ use crate::{
     deployment::connect_unconfirmed,
     exit_code,
     keys::{explain_missing, look_up},
-    output::{Content, is_wrong_type, key_field, print, print_json, print_raw, report, shown},
+    output::{
+        Content, duration, is_wrong_type, key_field, millis, print, print_json, print_raw, report,
+        shown,
+    },
 };
 
 /// A value, as JSON. It has either a version or a fence.
@@ -24,11 +28,18 @@ struct Record {
     value: Option<Content>,
     version: Option<u64>,
     fence: Option<u64>,
+    remaining_ms: Option<u64>,
 }
 
 impl Record {
     fn new(key: &[u8], value: Option<Vec<u8>>) -> Self {
-        Self { key: key_field(key), value: value.map(Content), version: None, fence: None }
+        Self {
+            key: key_field(key),
+            value: value.map(Content),
+            version: None,
+            fence: None,
+            remaining_ms: None,
+        }
     }
 }
 
@@ -50,7 +61,13 @@ pub(crate) async fn get(
     match &record.value {
         _ if json => print_json(&record)?,
         Some(value) if arguments.raw && !io::stdout().is_terminal() => print_raw(&value.0)?,
-        Some(value) => print(&(value.text() + "\n"))?,
+        Some(value) => {
+            print(&(value.text() + "\n"))?;
+            // Scripts read the standard output, so it has only the value.
+            if let Some(left) = record.remaining_ms.map(Duration::from_millis) {
+                report(&format!("\"{name}\" expires in {}", duration(left)));
+            }
+        }
         None => {
             report(&format!(
                 "\"{name}\" has no value; `tairlock inspect` shows the result of work that runs once"
@@ -67,7 +84,10 @@ async fn read(client: &Client, key: &[u8]) -> Result<Option<Record>, Error> {
             let found = client.fenced_with(key, Codec::BYTES).get().await?;
             found.map(|it| Record { fence: Some(it.fence), ..Record::new(key, Some(it.value)) })
         }
-        found => found?
-            .map(|it| Record { version: Some(it.version), ..Record::new(key, Some(it.value)) }),
+        found => found?.map(|it| Record {
+            version: Some(it.version),
+            remaining_ms: it.remaining.map(millis),
+            ..Record::new(key, Some(it.value))
+        }),
     })
 }

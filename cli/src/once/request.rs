@@ -66,7 +66,7 @@ impl Request {
         arguments: &ForgetArguments,
         json: bool,
     ) -> anyhow::Result<ExitCode> {
-        let settled = self.settle(arguments.run.as_deref(), None, Expiry::Keep, arguments.wait);
+        let settled = self.settle(arguments.run.as_deref(), None, Expiry::Kept, arguments.wait);
         let otherwise = if arguments.run.is_some() { exit_code::NOT_THERE } else { 0 };
         self.report(settled.await, "forgotten", otherwise, json)
     }
@@ -91,7 +91,7 @@ impl Request {
         if !arguments.raw && arguments.headers.iter().all(|(name, _)| name != "content-type") {
             response.push("content-type", b"application/json");
         }
-        let expiry = arguments.keep.map_or(Expiry::Keep, |keep| keep.min(Expiry::LONGEST).into());
+        let expiry = arguments.keep.map_or(Expiry::Kept, |keep| keep.min(Expiry::LONGEST).into());
         let settled = self.settle(arguments.run.as_deref(), Some(response), expiry, arguments.wait);
         self.report(settled.await, "resolved", exit_code::NOT_THERE, json)
     }

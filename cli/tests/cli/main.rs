@@ -20,3 +20,4 @@ mod run;
 mod secrets;
 mod terminal;
 mod unreleased;
+mod values;
