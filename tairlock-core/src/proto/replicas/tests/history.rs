@@ -108,7 +108,8 @@ impl Judges {
         }
         for covers in &mut self.covers {
             for (at, cover) in covers.iter_mut().enumerate() {
-                cover.take_if(|it| in_time & !it.peers != 0);
+                // A replica of a former primary is not promoted any more.
+                cover.take_if(|it| in_time & !it.peers != 0 || world.ever >> at & 1 == 0);
                 let Some(cover) = cover else { continue };
                 cover.peers &= in_time | 1 << at;
                 if in_time >> at & 1 == 0 {

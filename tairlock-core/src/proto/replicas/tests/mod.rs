@@ -77,15 +77,27 @@ fn generated(seed: u64) -> History {
     });
     let programs: Vec<_> = programs.collect();
     let (replicas, mut second) = (below(REPLICAS + 1), 1);
-    let events = (0..=below(8)).map(|_| {
+    let events = (0..=below(8)).flat_map(|_| {
         second += 1 + [below(4), below(30), 50 + below(20), below(150)][below(4)] as u64;
         let at = below(REPLICAS.min(replicas + 1));
         let departures =
             [Kill(at), Freeze(at), Lag(at), CrashLoop(at), Promote(at, below(70) as u64)];
         let arrivals = [Thaw(at), Connect(at, 1), Connect(at, 25), ConnectLate(at), Replace(at)];
         let others = [Backup, Snapshot, Restart, Restore, Kill(at), Outage(9)];
-        let kind = [&departures[..], &arrivals, &others][below(3)];
-        (second, kind[below(kind.len())])
+        let (other, delay) = (below(REPLICAS.min(replicas + 1)), below(70) as u64);
+        let maintenances: [&[_]; 4] = [
+            &[(0, Switchover(at))],
+            &[(0, Switchover(at)), (1, Promote(other, delay))],
+            &[(0, Connect(at, 1)), (65, Resize(at))],
+            &[(0, Connect(at, 1)), (10, Kill(other))],
+        ];
+        let steps = match [&departures[..], &arrivals, &others].get(below(4)) {
+            Some(kind) => &[(0, kind[below(kind.len())])],
+            None => maintenances[below(4)],
+        };
+        let steps: Vec<_> = steps.iter().map(|(after, it)| (second + after, *it)).collect();
+        second = steps[steps.len() - 1].0;
+        steps
     });
     let events: Vec<_> = events.collect();
     let (is_hidden, has_sentinels) =
@@ -252,6 +264,30 @@ fn first_record_counts_a_replica_that_has_left() {
 #[test]
 fn promoted_replica_goes_on_at_once() {
     assert_never_pauses(&of(1, &[job(5)], &[(10, Promote(0, 0))], 100));
+}
+
+#[test]
+fn promoted_replica_that_is_replaced_before_the_next_call_confirms_nothing() {
+    for replicas in [1, 2] {
+        let events = [(10, Switchover(0)), (11, Promote(replicas - 1, 50))];
+        assert_safe(&of(replicas, &[job(15)], &events, 150));
+    }
+}
+
+/// The new primary of a resize has one link, one departure, and a record of two replicas. So has
+/// the replaced primary of the test above, which must not go on.
+#[test]
+fn resize_pauses_unless_the_old_replica_follows_the_new_primary() {
+    let resize = [(10, Connect(1, 1)), (75, Resize(1))];
+    assert_resumes(&of(1, &[BUSY], &resize, 200), 133..=138);
+    let moved = [&resize[..], &[(80, Connect(0, 1))]].concat();
+    assert_resumes(&of(1, &[BUSY], &moved, 200), 78..=82);
+}
+
+#[test]
+fn replacement_is_quick_if_the_old_replica_stops_first() {
+    assert_resumes(&of(1, &[BUSY], &[(10, Kill(0)), (15, Connect(1, 1))], 200), 13..=17);
+    assert_resumes(&of(1, &[BUSY], &[(10, Connect(1, 1)), (15, Kill(0))], 200), 73..=77);
 }
 
 #[test]

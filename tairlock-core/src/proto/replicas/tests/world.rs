@@ -50,6 +50,10 @@ pub(super) enum Event {
     Restore,
     /// The replica is promoted, and the endpoint follows after this number of seconds.
     Promote(usize, u64),
+    /// The replica and the primary swap their roles, and the endpoint and the others follow at once.
+    Switchover(usize),
+    /// The replica replaces the primary and all others. It is a new server, and has a new replica of its own.
+    Resize(usize),
 }
 
 #[derive(Clone, Copy, Default)]
@@ -89,8 +93,8 @@ pub(super) struct World {
     pub(super) promotion: Option<(usize, Millis)>,
     /// The replicas that have ever had a link.
     pub(super) ever: Set,
-    /// Whether a replica was replaced while its silent link was listed. Nothing tells that the
-    /// newcomer is its successor, so it stays missing.
+    /// Whether a replica stays missing for good, because nothing tells that another is its
+    /// successor: it was replaced while its silent link was listed, or its primary was replaced.
     pub(super) has_orphan: bool,
     terms: u32,
     ports: u16,
@@ -153,6 +157,11 @@ impl World {
                 });
                 self.unlink(at);
                 self.promotion = Some((at, self.now + delay * 1_000));
+            }
+            Event::Switchover(at) | Event::Resize(at)
+                if self.promotion.is_none() && in_time >> at & 1 == 1 =>
+            {
+                self.switch(at, event == Event::Resize(at));
             }
             Event::Kill(at)
             | Event::Freeze(at)
@@ -299,6 +308,35 @@ impl World {
             if let Some((0, _, lag)) = self.replicas[at].link {
                 self.open_link(0, true);
                 self.replicas[at].link = Some((0, self.now + 2_000, lag));
+            }
+        }
+    }
+
+    /// Puts the replica `at` in the place of the primary, which no client reaches any more.
+    fn switch(&mut self, at: usize, is_resize: bool) {
+        let followers = if is_resize { 1 << at } else { self.in_time(0) };
+        self.has_orphan |= is_resize || followers != self.ever;
+        self.terms += 1;
+        self.primaries[0] = Primary {
+            text: self.copies[at].clone(),
+            term: self.terms,
+            former_term: Some(self.primaries[0].term),
+            backlog: Some(self.now),
+            // Connections tell two processes apart by their start.
+            started: if is_resize { self.now - 70_000 } else { self.terms.into() },
+            written_at: 1,
+            ..Primary::default()
+        };
+        if is_resize {
+            // The promotion makes its own replica connect a second time.
+            self.open_link(0, true);
+        }
+        self.rename(at);
+        self.ever = 0;
+        for at in 0..REPLICAS {
+            self.unlink(at);
+            if followers >> at & 1 == 1 {
+                self.connect(at, 0, 0);
             }
         }
     }
