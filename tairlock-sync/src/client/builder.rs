@@ -202,7 +202,7 @@ impl ClientBuilder {
 
     /// Sets whether all work goes on where the server can evict keys. Defaults to `false`.
     ///
-    /// By default, a call fails with [`OutOfMemory`](crate::BackendErrorKind::OutOfMemory) if it
+    /// By default, a call fails with [`Config`](crate::BackendErrorKind::Config) if it
     /// would create something that must last, and that the server's `maxmemory-policy` can evict: a
     /// run, an idempotent request, or a value without an expiry. Locks wait for one TTL after an
     /// eviction, and new values with an expiry fail for at most a minute. What exists is still

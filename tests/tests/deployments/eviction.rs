@@ -35,7 +35,7 @@ fn only_the_node_that_has_evicted_is_refused(driver: &dyn Driver) {
     redis::cmd("CONFIG").arg(repair).exec(&mut cluster.nodes()[1].cli()).expect("CONFIG");
     let client = patient(driver, Endpoint::Cluster(cluster.urls()));
     let [evicted, other] = [0, 1].map(|at| format!("{{{}}}", key_at(&cluster, at)));
-    assert_eq!(kind(run(&*client, &format!("{evicted}job"))), BackendErrorKind::OutOfMemory);
+    assert_eq!(kind(run(&*client, &format!("{evicted}job"))), BackendErrorKind::Config);
     run(&*client, &format!("{other}job")).expect("that node cannot evict");
     let _guard = take(&*client, &lock(&format!("{evicted}held")).wait(60_000));
     cluster.nodes()[0].evict_all();

@@ -133,6 +133,7 @@ async fn server_that_can_evict_replays_requests_and_executes_no_new_one() {
     assert!(matches!(repeated, Err(Rejection::ResponseNotStored { .. })), "{repeated:?}");
     let refusal = requests.admit_optimistically("new".into(), fingerprint()).await;
     let refusal = refusal.expect_err("a retry could be executed again");
-    assert_eq!(Problem::from_rejection(&refusal).status, 503, "{refusal}");
+    let problem = Problem::from_rejection(&refusal);
+    assert_eq!((problem.status.as_u16(), problem.retry_after), (500, None), "{refusal}");
     assert!(refusal.to_string().contains("can evict the record"), "{refusal}");
 }

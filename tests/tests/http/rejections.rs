@@ -261,3 +261,10 @@ async fn repeated_value_and_empty_list_are_bad_requests() {
     let error = Client::in_memory().lock_all([""; 0]).acquire().await.expect_err("no key");
     assert_eq!(Problem::from_error(&error), problem);
 }
+
+#[test]
+fn key_that_never_expires_invites_no_retry() {
+    let (key, kind) = (Key::new("k").expect("a key"), LockKind::Exclusive);
+    let error = Error::TimedOut { key, kind, waited: Duration::ZERO, never_expires: true };
+    assert_eq!(Problem::from_error(&error).retry_after, None);
+}

@@ -26,6 +26,7 @@ for_each_driver!(
     wait_outlasts_the_doubt,
     election_health_check_and_doctor_name_the_eviction,
     old_eviction_stops_no_new_client,
+    old_evictions_of_shards_behind_a_proxy_stop_locks_once,
     nearly_full_server_is_asked_with_each_grant_and_no_release,
     value_that_expires_is_doubted_after_an_eviction,
     policy_counts_wherever_info_shows_it,
@@ -83,7 +84,9 @@ fn lock(key: &str) -> LockOptions {
 fn assert_refused<T: Debug>(result: Result<T, Error>, cause: &str) {
     let error = result.expect_err("a refusal");
     let kind = error.backend_error().map(tairlock::BackendError::kind);
-    assert_eq!(kind, Some(BackendErrorKind::OutOfMemory), "{error}");
+    let is_doubt = ["holder", "not have expired"].contains(&cause);
+    let expected = if is_doubt { BackendErrorKind::OutOfMemory } else { BackendErrorKind::Config };
+    assert_eq!(kind, Some(expected), "{error}");
     for words in [cause, "noeviction", "accept_eviction", "TAIRLOCK_ACCEPT_EVICTION"] {
         assert!(error.to_string().contains(words), "{error}");
     }
@@ -259,6 +262,23 @@ fn old_eviction_stops_no_new_client(driver: &dyn Driver) {
     let watching = patient_client_at(driver, proxy.url());
     proxy.always("INFO stats", Fault::Answer(b"$17\r\nevicted_keys:99\r\n\r\n".to_vec()));
     assert_refused(watching.acquire(&lock("c")).map(drop), "holder");
+}
+
+fn old_evictions_of_shards_behind_a_proxy_stop_locks_once(driver: &dyn Driver) {
+    let server = server("volatile-lru");
+    let proxy = Proxy::start(server.addr()).expect("a proxy");
+    proxy.always("CLIENT", Fault::Unknown);
+    for count in [41, 17].into_iter().cycle().take(10_000) {
+        let answer = format!("$17\r\nevicted_keys:{count}\r\n\r\n");
+        proxy.once("INFO stats", Fault::Answer(answer.into()));
+    }
+    let client = patient_client_at(driver, proxy.url());
+    // Each call asks again, so a doubt would also stop the last one.
+    for at in 0..5 {
+        take(&*client, &lock(&format!("early{at}")).ttl(2_000).wait(30_000));
+    }
+    let last = client.acquire(&lock("last").ttl(2_000)).map(drop);
+    assert!(last.is_ok() && (4..10_000).contains(&proxy.count("INFO stats")), "{last:?}");
 }
 
 fn nearly_full_server_is_asked_with_each_grant_and_no_release(driver: &dyn Driver) {
