@@ -91,7 +91,7 @@ pub(crate) async fn run(
     if arguments.once {
         turn::check_key(arguments)?;
     }
-    warnings::listen();
+    warnings::listen(arguments);
     let began = Instant::now();
     let record = tokio::select! {
         signal = signals.interruption() => Record::interrupted(arguments, signal, began.elapsed()),
@@ -204,7 +204,13 @@ fn report_exit(outcome: &Outcome, signals: &Signals) {
         report(&format!("the command was ended by {name}"));
     }
     if !outcome.ended.is_empty() {
-        let remedy = if outcome.signal.is_none() { "; --linger gives them more time" } else { "" };
+        let remedy = match outcome.signal {
+            None => {
+                "; --linger gives them more time, but a script must stop its agents itself, as by \
+                     `gpgconf --kill gpg-agent`"
+            }
+            Some(_) => "",
+        };
         let names = outcome.ended.join(", ");
         report(&format!("ended the processes that the command left behind: {names}{remedy}"));
     }
