@@ -18,8 +18,8 @@ impl Bank {
             return Ok(Self(Client::builder().env().build_lazy()?));
         };
         let builder = Client::builder().url(url).response_timeout(Duration::from_secs(5));
-        // Without a prefix of its own, the client would warn that it ignores the service's.
-        Ok(Self(builder.prefix("").build_lazy()?))
+        // Without a prefix and a TTL of its own, the client would warn that it ignores the service's.
+        Ok(Self(builder.prefix("").ttl(Duration::from_secs(10)).build_lazy()?))
     }
 
     pub(crate) async fn charge(&self, request: &Request) -> Result<Outcome> {

@@ -308,6 +308,7 @@ fn errors_name_the_callback_and_show_no_password(driver: &dyn Driver) {
         let text = error.to_string();
         assert!(text.contains(expected) && !text.contains("secret"), "{text}");
         assert!(!text.contains("URL"), "the callback overrides it: {text}");
+        assert!(text.matches(&server.addr().to_string()).count() <= 1, "{text}");
         assert_eq!(kind(Err::<(), _>(error)), BackendErrorKind::Auth);
     };
     file.write("secret-1");

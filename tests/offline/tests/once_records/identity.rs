@@ -312,7 +312,7 @@ async fn second_function_with_the_same_name_and_key_is_refused() {
     assert_eq!((Mail.send(1).await.unwrap(), Fax("fax").send(1).await.unwrap()), (1, 5));
     for refused in [Sms.send(1).await, Sms.send(2).await, Telex("fax").send(1).await] {
         let text = refused.unwrap_err().to_string();
-        assert!(text.contains("two functions called `send` have the key"), "{text}");
+        assert!(text.contains("two functions called `send` can both have the key"), "{text}");
     }
     let others =
         [Mail.send(2).await, Same.send(1).await, Post.send(1).await, Telex("telex").send(1).await];

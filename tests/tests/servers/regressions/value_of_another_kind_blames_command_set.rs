@@ -29,7 +29,8 @@ fn key_of_another_kind_leads_to_another_key() {
             let error = refusal.expect_err("a key of another kind");
             let (kind, text) = (error.backend_error().map(|it| it.kind()), error.to_string());
             assert_eq!(kind, Some(BackendErrorKind::WrongType), "{text}");
-            assert!(text.contains("use another key") && !text.contains("command_set"), "{text}");
+            let remedy = "use another key, once the old writers have stopped";
+            assert!(text.contains(remedy) && !text.contains("command_set"), "{text}");
         }
     }
 }

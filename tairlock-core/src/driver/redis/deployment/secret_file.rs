@@ -67,19 +67,22 @@ impl SecretFile {
 
     /// People put the secret itself where its path belongs. So the value is shown only if it leads into a directory that exists.
     fn unreadable(&self, error: &io::Error) -> ConfigError {
-        if let Some(padding) = padding_of(&self.path.to_string_lossy()) {
-            return ConfigError::setting(format!(
-                "the file of {} cannot be read: {error}; pass its path, without {padding} around it",
-                self.setting
-            ));
-        }
+        let value = self.path.to_string_lossy();
         let is_known = |path: &Path| path.parent().is_some() && path.exists();
-        if self.path.ancestors().any(is_known) {
-            return self
-                .invalid(&format!("cannot be read: {error}; check its path and its permissions"));
-        }
+        let remedy = match padding_of(&value) {
+            Some(padding) if !value.trim().contains('\n') => {
+                format!("pass its path, without {padding} around it")
+            }
+            _ if value.starts_with("~/") => "write the whole path: only a shell expands `~`".into(),
+            None if self.path.ancestors().any(is_known) => {
+                return self.invalid(&format!(
+                    "cannot be read: {error}; check its path and its permissions"
+                ));
+            }
+            _ => "pass the path of a file, and not its content".into(),
+        };
         ConfigError::setting(format!(
-            "the file of {} cannot be read: {error}; pass the path of a file, and not its content",
+            "the file of {} cannot be read: {error}; {remedy}",
             self.setting
         ))
     }

@@ -170,7 +170,7 @@ fn variables_choose_the_deployment() {
         (&[two, ("CLUSTER", "true")], "cluster a:1/0 b:2/0"),
         (&[("URL", "redis-cluster://a:1"), ("CLUSTER", "1")], "cluster a:1/0"),
         (&[two, ("SENTINEL", "m")], "primary m:0/0 of a:1/0 b:2/0"),
-        (&[("URL", "")], "no server was set; set TAIRLOCK_URL"),
+        (&[("URL", "")], "pass --keep-env to it, and elsewhere set TAIRLOCK_URL"),
         (&[two], "add TAIRLOCK_CLUSTER, TAIRLOCK_SENTINEL or TAIRLOCK_QUORUM"),
         (&[("URL", "redis://a redis-cluster://:s3c@b")], "several URLs"),
         (&[two, ("QUORUM", "1"), ("CLUSTER", "1")], "exclude each other"),
@@ -199,7 +199,10 @@ fn variables_choose_the_deployment() {
     }
     let flags = TargetSettings { naming: Naming::Flags, ..environment(&[]).unwrap().target };
     let text = describe(|options| flags.open(options));
-    assert!(text.ends_with("no server was set; pass --url, or set TAIRLOCK_URL"), "{text}");
+    assert!(
+        text.ends_with("--keep-env to it, and elsewhere pass --url, or set TAIRLOCK_URL"),
+        "{text}"
+    );
     for (typed, seconds) in
         [("130", Some(130)), ("\"130s\"\r", Some(130)), ("1h", Some(3_600)), ("''", None)]
     {
@@ -280,6 +283,17 @@ fn quotes_are_ignored_around_a_time_and_named_around_a_path() {
     assert_eq!(read.timeout, Some(Duration::from_secs(2)));
     let text = target(&[("URL", "redis://a"), ("PASSWORD_FILE", "\"/run/s3c\"")]);
     assert!(text.ends_with("pass its path, without quotes around it"), "{text}");
+}
+
+#[test]
+fn content_and_tilde_in_place_of_a_path_are_named() {
+    for (value, remedy) in [
+        ("-----BEGIN KEY-----\ns3c\n-----END KEY-----\n", "and not its content"),
+        ("~/s3c", "only a shell expands `~`"),
+    ] {
+        let text = target(&[("URL", "redis://a"), ("PASSWORD_FILE", value)]);
+        assert!(text.contains(remedy) && !text.contains("s3c"), "{text}");
+    }
 }
 
 #[test]
