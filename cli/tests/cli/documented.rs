@@ -1,10 +1,11 @@
 //! The output that the guide shows is that of the program.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, time::Duration};
 
+use tairlock_sync::After;
 use tairlock_tests::server::Server;
 
-use crate::fixtures::{Cli, TAIRLOCK};
+use crate::fixtures::{Cli, TAIRLOCK, patient};
 
 /// Returns the commands in the guide's blocks of text, with the output that it shows.
 fn documented(page: &str) -> Vec<(&str, &str)> {
@@ -53,12 +54,17 @@ fn guide_shows_the_real_output() {
         cli.queue(&["pdf", "--permits", "2", "--take", "2", "--label", "audit"]),
     ];
 
+    let client = patient(&server).build().expect("a client");
+    client.versioned::<u32>("seat:2").create(&1).expect("a write");
+
     let commands = documented(&page);
     assert!(commands.len() > 5, "{commands:?}");
     for (command, shown) in commands {
         let run = ["run", "nightly-report", "--", "sh", "-c", "echo ready; exec sleep 600"];
         let mut holder = cli.start(&run);
         assert_eq!(holder.line(), "ready");
+        let hold = After::Access(Duration::from_secs(299));
+        client.versioned::<u32>("seat:1").expire(hold).overwrite(&1).expect("a write");
         let line = format!("PATH={folder}:$PATH; exec 2>&1; {command}");
         let running = cli.start_program("sh", &["-c", &line]);
         let mut output = running.line();

@@ -204,7 +204,9 @@ fn refused_listener_is_rarely_tried_again() {
     for (kind, tries) in [(BackendErrorKind::Permission, 11), (BackendErrorKind::Unreachable, 20)] {
         let mut client = Client::new();
         let (lease, _) = client.hold("k", TTL);
-        client.run_with(at(600_000), |_| Err(BackendError::new(kind, "no listener")));
+        let mut refusal = BackendError::new(kind, "no listener");
+        refusal.is_refusal = true;
+        client.run_with(at(600_000), |_| Err(refusal.clone()));
         let (reads, renewals) = client.counts();
         assert!(reads <= tries, "{kind:?}: {reads} reads in 10 minutes");
         assert_eq!((renewals, lease.state_at(client.now)), (60, LeaseState::Held));

@@ -303,7 +303,9 @@ async fn orphan_does_not_keep_the_guard_for_which_it_waits() {
 async fn orphan_that_waits_for_a_second_permit_keeps_the_first() {
     let store = TestStore::with_tokio_time();
     let partner = |machine| store.machine(machine).semaphore("partner", 2);
-    let (first, other) = (partner("test").acquire().await, partner("b").acquire().await);
+    let (first, other) = (partner("test").acquire().await, partner("b"));
+    // A guard of this task would pass to the orphan too.
+    let other = spawn(async move { other.acquire().await }).await.unwrap().unwrap();
     let second = partner("test").wait(WORK);
     let body = async move {
         second.acquire().await.map(drop).map(|()| work(WORK, Runs::default()))?.await
@@ -311,7 +313,7 @@ async fn orphan_that_waits_for_a_second_permit_keeps_the_first() {
     _ = impatient(around(store.client(), "k", body.boxed()).boxed()).await;
     drop(first);
     sleep(secs(5)).await;
-    drop(other);
+    spawn(async move { drop(other) }).await.unwrap();
     let _third = partner("c").acquire().await.unwrap();
     assert!(partner("d").acquire().await.is_err_and(|error| error.is_busy()));
 }

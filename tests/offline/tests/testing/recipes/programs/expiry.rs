@@ -133,14 +133,14 @@ fn sold_seat_survives_a_rival_who_keeps_asking() {
 
 #[test]
 fn hold_ends_although_others_keep_trying() {
-    assert_story(USUAL, async |id| {
+    assert_story(WITH_PAUSE, async |id| {
         Ok(hold(id, BUYER).await? && successes(6, 30, |_| hold(id, RIVAL)).await? > 0)
     });
 }
 
 #[test]
 fn hold_ends_after_a_refused_sale() {
-    assert_story(USUAL, async |id| {
+    assert_story(WITH_PAUSE, async |id| {
         Ok(hold(id, BUYER).await? && !sell(id, RIVAL).await? && !lasts(id).await?)
     });
 }
