@@ -19,6 +19,7 @@ use crate::{for_either_driver, push, take};
 
 for_either_driver!(
     hand_over_takes_two_round_trips_and_one_for_replicas,
+    thousand_locks_take_four_round_trips_and_two_waits,
     free_locks_share_one_wait_for_each_shard,
     locks_behind_a_busy_one_share_one_wait,
 );
@@ -34,7 +35,7 @@ type Row = (&'static str, [usize; 3], fn(&dyn TestClient, &str));
 
 const OPERATIONS: [Row; 13] = [
     ("lock", [2, 2, 1], |client, key| hold(client, &lock(key))),
-    ("lock without a wait", [2, 3, 1], |client, key| hold(client, &lock(key).wait(0))),
+    ("lock without a wait", [2, 2, 1], |client, key| hold(client, &lock(key).wait(0))),
     ("fenced lock", [2, 2, 1], |client, key| hold(client, &lock(key).fenced())),
     ("permit", [2, 2, 1], |client, key| hold(client, &lock(key).part(PERMIT))),
     ("reader", [2, 2, 1], |client, key| hold(client, &lock(key).part(Part::Read))),
@@ -236,6 +237,23 @@ fn hand_over_takes_two_round_trips_and_one_for_replicas(driver: &dyn Driver) {
             assert!(counts.contains(&expected), "{confirm:?} {lock:?}: {counts:?}");
         }
     }
+}
+
+fn thousand_locks_take_four_round_trips_and_two_waits(driver: &dyn Driver) {
+    let servers = Replicated::start(Server::redis7, 1).expect("servers");
+    let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
+    let config = Config { polls: true, ..Config::patient(proxy.url()) };
+    let client = driver.connect(&config).expect("a client");
+    // The proxy must have a whole pipeline before it passes the first reply on.
+    proxy.delay(Duration::from_millis(100));
+    wait_until("the fewest round trips", || {
+        proxy.clear();
+        hold_all(&*client, &locks("k", 1_000));
+        let commands = proxy.all_commands();
+        let pipelines = commands.chunk_by(|one, next| one.round_trip == next.round_trip);
+        assert!(pipelines.map(<[_]>::len).max() < Some(1_000), "the limit of Tair's proxy");
+        (proxy.round_trips(), proxy.count("WAIT")) == (4, 2)
+    });
 }
 
 fn free_locks_share_one_wait_for_each_shard(driver: &dyn Driver) {
