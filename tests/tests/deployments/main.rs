@@ -43,6 +43,7 @@ mod sentinel;
 mod server_identity;
 #[cfg(feature = "tls")]
 mod start_remedies;
+mod starts;
 mod startup;
 mod switching_proxy;
 mod tair_page;

@@ -205,7 +205,7 @@ fn connections_of_a_burst_close_in_a_pause_or_after_an_idle_minute() {
                 with(|it| it.open_sockets())
             };
             // Whatever closes them must do so again after each earlier burst.
-            for round in 0..if is_pause { 1 } else { 2 } {
+            for _ in 0..if is_pause { 1 } else { 2 } {
                 for _ in 0..3 {
                     acquire_after(&client, every(200)).await;
                 }
@@ -216,12 +216,47 @@ fn connections_of_a_burst_close_in_a_pause_or_after_an_idle_minute() {
                     // The lease manager opens its own connection, to release the token once more.
                     assert_eq!(open(10).await, burst - 7 + 1, "one of eight stays");
                 } else {
-                    // From the second round on, the connection for releases has been idle too.
-                    let left = if round == 0 { burst - 8 } else { burst - 9 };
-                    assert_eq!([open(58_000).await, open(3_000).await], [burst, left]);
+                    assert_eq!([open(58_000).await, open(3_000).await], [burst, burst - 7]);
                     _ = client.lock("job").try_acquire().await.unwrap().unwrap();
                 }
             }
+        });
+    }
+}
+
+#[test]
+fn lock_after_an_idle_minute_opens_no_connection() {
+    simulate(0, async {
+        Servers::start(0, 1, 1);
+        with(|it| it.latency = Latency::of(ms(30)));
+        let client = Setup::URL_ALONE.connect(0).await;
+        let hold = async || {
+            let (began, sockets) = (now(), with(|it| it.sockets.len()));
+            _ = client.lock("job").acquire().await.unwrap().release().await.unwrap();
+            ((now() - began).as_millis() / 30, with(|it| it.sockets.len()) - sockets)
+        };
+        hold().await;
+        sleep(ms(200_000)).await;
+        assert_eq!(hold().await, (2, 0), "round trips, and new connections");
+    });
+}
+
+#[test]
+fn replaced_primary_confirms_no_update_on_the_connection_that_was_kept() {
+    for (replicas, idle) in [(1, 1_000), (1, 200_000), (2, 1_000), (2, 200_000)] {
+        simulate(0, async move {
+            Servers::start(0, 1, replicas);
+            let client = Setup::URL_ALONE.connect(0).await;
+            let count = |client: &Client| client.versioned::<i64>("n").timeout(ms(130_000));
+            count(&client).create(&0).await.unwrap();
+            sleep(ms(200_000)).await;
+            with(|it| it.promote().map(|node| it.move_address(node)));
+            sleep(ms(idle)).await;
+            let added = count(&client).update(|it| Ok::<_, Error>(*it += 1)).await;
+            let found = count(&Setup::PLAIN.connect(1).await).read().await.unwrap().unwrap();
+            assert!(added.is_err() || found.value == 1, "{replicas} replicas, {idle} ms");
+            let again = count(&client).update(|it| Ok::<_, Error>(*it += 1)).await;
+            again.expect("the client has moved");
         });
     }
 }
