@@ -5,6 +5,7 @@
 
 use std::{pin::pin, time::Duration};
 
+use super::request::request;
 use super::{
     client::ClientCore, concurrent::join_all, io::BoxFuture, io::before, tracked::Tracked,
 };
@@ -14,7 +15,7 @@ use crate::{
     error::shortfall::Shortfall,
     key::slot::{slot, tag_of_slot},
     op::{Op, Response},
-    proto::{Replication, SingleRequest},
+    proto::Replication,
     telemetry::periodic::HealthCount,
     time::Timestamp,
 };
@@ -119,7 +120,7 @@ async fn send(client: &ClientCore, op: Op, deadline: Timestamp) -> Result<Respon
         return Err(late(client));
     }
     let timeout = op.total_timeout(client.state.timeouts.response).min(remaining);
-    Response::split(client.run(SingleRequest::new(op, timeout, true)).await).0
+    Response::split(request(client, &*client.backend, op, timeout, true).await).0
 }
 
 fn late(client: &ClientCore) -> BackendError {

@@ -2,6 +2,7 @@
 
 use std::{
     cell::{Cell, OnceCell, RefCell},
+    collections::VecDeque,
     future::ready,
     pin::pin,
     sync::Arc,
@@ -12,11 +13,12 @@ use std::{
 use super::{
     backend::{Backend, Call, Connection, ConnectionRole, Primary, SharedConnection},
     once::{DriverGuard, RecordCall, listing::remaining},
+    request::{Releaser, request},
     value::UpdateCall,
     *,
 };
 use crate::{
-    BackendError, BackendErrorKind, Codec, Error, Expiry, Key, Operation,
+    BackendError, BackendErrorKind, Codec, Error, Expiry, Key, Operation, Token,
     client::config::ClientOptions,
     op::{Op, PubSubChannel, Response},
     options::LockOptions,
@@ -229,4 +231,86 @@ fn large_record_is_not_sent_again_after_an_unknown_error() {
     let edited = at_once(call.edit::<Guard>(|_| Expiry::Kept, |_| Ok(Some(vec![7; 1 << 20]))));
     assert!(edited.unwrap_err().to_string().contains("purple teapot"));
     assert_eq!(COPIES.get(), 1);
+}
+
+thread_local!(static REPLIES: RefCell<VecDeque<Reply>> = RefCell::default());
+thread_local!(static SENT: RefCell<Vec<Op>> = RefCell::default());
+
+/// Returns the output of `call` on a server with these `replies`, and the operations that it has sent.
+fn scripted<T>(replies: &[Reply], call: impl AsyncFnOnce(&ClientCore) -> T) -> (T, Vec<Op>) {
+    REPLIES.set(replies.iter().cloned().collect());
+    let client = client(|op| {
+        SENT.with_borrow_mut(|sent| sent.push(op.clone()));
+        REPLIES.with_borrow_mut(VecDeque::pop_front).expect("a third attempt")
+    });
+    (at_once(call(&client)), SENT.take())
+}
+
+fn refused() -> BackendError {
+    BackendError::new(BackendErrorKind::Unreachable, "refused")
+}
+
+fn release_of(name: &str) -> Op {
+    Op::Release { key: Key::new(name).unwrap(), token: Token::from_bytes("me") }
+}
+
+fn inspect(replies: &[Reply], timeout: Duration, idempotent: bool) -> (Reply, Vec<Op>) {
+    scripted(replies, async |client| {
+        request(client, &*client.backend, Op::Inspect(key()), timeout, idempotent).await
+    })
+}
+
+fn release(replies: &[Reply]) -> (Reply, Vec<Op>) {
+    scripted(replies, async |client| {
+        Releaser { client, drop_limit: None }.release(&release_of("a")).await.unwrap()
+    })
+}
+
+#[test]
+fn request_is_repeated_once_if_safe_and_in_time() {
+    let replica =
+        BackendError::from_server("READONLY", "You can't write against a read only replica.");
+    for (error, if_idempotent, otherwise) in [
+        (refused(), 2, 2),
+        (replica, 2, 2),
+        (BackendError::closed(), 2, 1),
+        (BackendError::no_reply(Duration::ZERO), 1, 1),
+    ] {
+        let replies = [Err(error.clone()), Err(error.clone())];
+        let attempts = |timeout, idempotent| inspect(&replies, timeout, idempotent).1.len();
+        assert_eq!(attempts(Duration::from_hours(1), true), if_idempotent, "{error}");
+        assert_eq!(attempts(Duration::from_hours(1), false), otherwise, "{error}");
+        assert_eq!(attempts(Duration::ZERO, true), 1, "{error}");
+        assert_eq!(release(&replies).1.len(), if_idempotent, "{error}");
+    }
+}
+
+#[test]
+fn refusal_of_the_second_attempt_hides_no_first_one() {
+    let replies = ["NEWCODE", "NOPERM"].map(|code| Err(BackendError::from_server(code, "")));
+    let expected = Err(BackendError::ambiguous(BackendErrorKind::Permission, ""));
+    assert_eq!(inspect(&replies, Duration::from_hours(1), true).0, expected);
+    assert_eq!(release(&replies).0, expected);
+}
+
+#[test]
+fn second_release_reports_a_loss_only_if_the_first_has_removed_nothing() {
+    let missing = || Ok(Response::KeyMissing);
+    assert_eq!(release(&[Err(refused()), missing()]).0, missing());
+    let (reply, _) = release(&[Err(BackendError::closed()), missing()]);
+    assert!(reply.is_err_and(|it| it.is_ambiguous() && it.is_transient()));
+}
+
+#[test]
+fn release_batch_repeats_only_the_failed_part() {
+    let first = Ok(Response::Batch(vec![Ok(Response::HeldByOther), Err(refused())]));
+    let (a, b) = (release_of("a"), release_of("b"));
+    let (replies, sent) = scripted(&[first, Ok(Response::Released)], async |client| {
+        Releaser { client, drop_limit: None }.release_all(&[&a, &b]).await.unwrap()
+    });
+    assert_eq!(replies, [Ok(Response::HeldByOther), Ok(Response::Released)]);
+    assert!(
+        matches!(&sent[..], [Op::ReleaseBatch(_), again] if again.key() == b.key()),
+        "{sent:?}"
+    );
 }

@@ -73,32 +73,6 @@ fn single_request_ends_within_one_timeout() {
     }
 }
 
-/// Releases a lease after an attempt that broke its connection, of which `executed` says whether it arrived.
-fn release_after_broken_connection(executed: bool) -> ReleaseOutcome {
-    let mut leases = Leases::new();
-    let (lease, handle) = leases.hold("a", 10_000, HoldLimits::default(), at(0));
-    let now = at(3_000);
-    let mut release = leases.manager.start_release(&lease, handle, now);
-    let Step::Send { id, op, .. } = release.poll(now) else { panic!("sends") };
-    if executed {
-        leases.store.apply(&op, now).unwrap();
-    }
-    let broken = BackendError::ambiguous(BackendErrorKind::Unreachable, "broken pipe");
-    release.handle(Event::Reply(id, Err(broken)), now);
-    let Step::Send { id, op, timeout, .. } = release.poll(now) else { panic!("sent again") };
-    assert_eq!(timeout, LIMIT);
-    release.handle(Event::Reply(id, leases.store.apply(&op, now)), now);
-    let Step::Done(reply) = release.poll(now) else { panic!("done") };
-    leases.manager.finish_release(reply, now).unwrap()
-}
-
-#[test]
-fn release_on_a_dead_idle_connection_is_sent_again() {
-    assert_eq!(release_after_broken_connection(false), ReleaseOutcome::Released);
-    // The token is gone, and the server may have lost it.
-    assert_eq!(release_after_broken_connection(true), ReleaseOutcome::Unknown);
-}
-
 /// On a quorum, a renewal has acquired the lock again on a member that had lost it.
 #[test]
 fn late_partial_renewal_sends_no_release_ahead_of_the_guards() {
