@@ -21,7 +21,7 @@ pub struct Pause {
     /// The addresses of the missing replicas; none if the server has never listed them.
     pub(super) missing: Vec<String>,
     pub(super) left: Duration,
-    /// Why no witness has ended it sooner, or why it has not ended in time, and the remedy.
+    /// Why no failure detector has ended it sooner, or why it has not ended in time, and the remedy.
     pub(super) obstacle: Option<(Cow<'static, str>, Cow<'static, str>)>,
     /// The TTL of a lease that has ended during the period, and one that would have outlasted it.
     pub(super) ttls: Option<(Duration, Duration)>,

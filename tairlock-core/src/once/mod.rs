@@ -57,7 +57,7 @@ pub enum LockStatus {
 
 /// The next step of a caller.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Verdict<T> {
+pub enum Decision<T> {
     /// The caller returns this stored result.
     Replay(T),
     /// The caller asks for the lock, and reads the record again.
@@ -71,13 +71,13 @@ pub enum Verdict<T> {
 }
 
 /// Decides what a caller does. `reruns` is whether it may repeat a run whose outcome is unknown.
-pub fn verdict<T>(progress: Progress<T>, lock: LockStatus, reruns: bool) -> Verdict<T> {
+pub fn verdict<T>(progress: Progress<T>, lock: LockStatus, reruns: bool) -> Decision<T> {
     match (progress, lock) {
-        (Progress::Done(result), _) => Verdict::Replay(result),
-        (_, LockStatus::NotRequested) => Verdict::Acquire,
-        (_, LockStatus::Busy) => Verdict::InProgress,
-        (Progress::Begun, LockStatus::Held) if !reruns => Verdict::Unknown,
-        (Progress::Missing | Progress::Begun, LockStatus::Held) => Verdict::Run,
+        (Progress::Done(result), _) => Decision::Replay(result),
+        (_, LockStatus::NotRequested) => Decision::Acquire,
+        (_, LockStatus::Busy) => Decision::InProgress,
+        (Progress::Begun, LockStatus::Held) if !reruns => Decision::Unknown,
+        (Progress::Missing | Progress::Begun, LockStatus::Held) => Decision::Run,
     }
 }
 

@@ -8,7 +8,7 @@ use super::{
     Given,
     addresses::master_name,
     convert::{address, can_seed_cluster, check_distinct},
-    endpoint::{Member, Settings, Source},
+    endpoint::{QuorumSeat, Settings, Source},
     primary_check,
     sentinel_watch::SentinelWatch,
     server::Server,
@@ -86,7 +86,7 @@ pub fn quorum(clients: Vec<Client>, needed: Option<usize>, settings: Settings) -
     let addresses: Arc<[_]> = clients.iter().map(|it| address(it.get_connection_info())).collect();
     let server = |(index, client)| {
         let member =
-            Some(Member { index, ids: Arc::clone(&ids), addresses: Arc::clone(&addresses) });
+            Some(QuorumSeat { index, ids: Arc::clone(&ids), addresses: Arc::clone(&addresses) });
         let settings = Settings { member, coalesces: false, ..settings.clone() };
         let server = Server::new(Source::Client(client), settings);
         Arc::new(server) as Arc<dyn Backend>

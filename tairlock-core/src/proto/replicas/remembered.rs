@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::{
-    LOOK_INTERVAL, TOO_MANY_REPLICAS,
+    POLL_INTERVAL, TOO_MANY_REPLICAS,
     listing::{Link, Listing, count, loaded},
     record::{Evidence, MAX_GAP, Record},
-    request::{Look, Request},
+    request::{ReplicationPoll, Request},
     text,
 };
 use crate::{Confirm, error::shortfall::Shortfall, proto::Address, time::Timestamp};
@@ -30,10 +30,10 @@ pub(super) struct Remembered {
     is_store_refused: bool,
     /// Whether it has refused the record's script altogether.
     lacks_script: bool,
-    /// The time of the last look, or of the last store's reply. Earlier looks are outdated.
+    /// The time of the last poll, or of the last store's reply. Earlier polls are outdated.
     known_at: Timestamp,
-    /// The time of the last look that has run the script, and has left nothing to do.
-    looked_at: Option<Timestamp>,
+    /// The time of the last poll that has run the script, and has left nothing to do.
+    polled_at: Option<Timestamp>,
     /// A time of the client, and the server's time then.
     server_time: Option<(Timestamp, Duration)>,
     /// The last one; `None` if the server hides its replicas.
@@ -68,7 +68,7 @@ impl Remembered {
         self.copy.as_ref()
     }
 
-    /// Returns whether a clock runs, or a lower number is yet to be accepted.
+    /// Returns whether a timer runs, or a lower number is yet to be accepted.
     pub(super) fn misses_replica(&self) -> bool {
         self.record().is_some_and(|it| it.running().next().is_some() || it.needed() < self.needed())
     }
@@ -76,14 +76,14 @@ impl Remembered {
     /// Returns whether there is nothing to wait for. A replica that still loads its copy ends that
     /// too, so that no write is under way on an ordinary connection when it begins to count.
     pub(super) fn is_alone(&self) -> bool {
-        let is_laggard =
-            |it: &Link| self.record().is_some_and(|r| r.laggards.contains(&it.address));
-        self.accepted == Some(0) && self.links().unwrap_or_default().iter().all(is_laggard)
+        let is_out_of_sync =
+            |it: &Link| self.record().is_some_and(|r| r.out_of_sync.contains(&it.address));
+        self.accepted == Some(0) && self.links().unwrap_or_default().iter().all(is_out_of_sync)
     }
 
     /// Returns whether a write that is sent `now` must read the record again.
     pub(super) fn is_due(&self, now: Timestamp) -> bool {
-        self.looked_at.is_none_or(|at| now.since(at) >= LOOK_INTERVAL)
+        self.polled_at.is_none_or(|at| now.since(at) >= POLL_INTERVAL)
     }
 
     /// Returns how many replicas a count must await, if it could find more than are needed.
@@ -97,23 +97,23 @@ impl Remembered {
         loaded(self.links().unwrap_or_default()).any(|it| self.joiners.contains(&it.address))
     }
 
-    /// Returns whether a client has just waited for the laggards in vain, so that a new one need not.
+    /// Returns whether a client has just waited for the out-of-sync replicas in vain, so that a new one need not.
     /// A replica can hang for days, and each of many short programs would otherwise wait for it.
-    pub(super) fn has_just_tried_laggards(&self, now: Timestamp) -> bool {
+    pub(super) fn has_just_tried_out_of_sync(&self, now: Timestamp) -> bool {
         let is_fresh = |it: &Record| self.time_at(now).abs_diff(it.seen) < MAX_GAP;
-        self.stored.as_ref().is_some_and(|it| !it.laggards.is_empty() && is_fresh(it))
+        self.stored.as_ref().is_some_and(|it| !it.out_of_sync.is_empty() && is_fresh(it))
             && self.server_time.is_some()
             && !self.has_joiner()
     }
 
-    /// Takes `look`. Returns `false` if it calls for a whole one, or for a store.
-    pub(super) fn on_look(&mut self, look: Look, has_witness: bool) -> bool {
+    /// Takes `poll`. Returns `false` if it calls for a whole one, or for a store.
+    pub(super) fn on_poll(&mut self, poll: ReplicationPoll, has_failure_detector: bool) -> bool {
         // Otherwise: a second wait reads the record just before the lower number is stored, and the
         // pause that has ended refuses writes again.
-        if look.at < self.known_at {
+        if poll.at < self.known_at {
             return true;
         }
-        let Look { at, listing, text, server_time, is_whole } = look;
+        let ReplicationPoll { at, listing, text, server_time, is_whole } = poll;
         if let Some(time) = server_time
             && self.server_time.replace((at, time)).is_none()
         {
@@ -128,19 +128,19 @@ impl Remembered {
         let is_readable = text.is_some();
         text.into_iter().for_each(|text| self.on_text(text));
         if !is_whole && listing.as_ref().is_some_and(|it| self.needs_counters(it)) {
-            self.looked_at = None;
+            self.polled_at = None;
             return false;
         }
         let is_watched = self.accepted.is_some() && at.since(self.known_at) <= MAX_GAP;
         let earlier = std::mem::replace(&mut self.listing, listing).filter(|_| is_watched);
         self.joiners = earlier.into_iter().flat_map(|it| it.links).map(|it| it.address).collect();
         self.known_at = at;
-        self.apply_listing(has_witness, is_watched);
+        self.apply_listing(has_failure_detector, is_watched);
         let is_settled = is_whole || !is_readable || self.store(Confirm::AUTOMATIC).is_none();
         if !is_settled {
-            self.looked_at = None;
+            self.polled_at = None;
         } else if is_whole || server_time.is_some() || !is_readable {
-            self.looked_at = Some(at);
+            self.polled_at = Some(at);
         }
         is_settled
     }
@@ -152,14 +152,14 @@ impl Remembered {
         if self.misses_replica() {
             let is_overdue = wait.is_final && self.kept(wait) < copy.needed();
             let awaits_check = is_overdue || copy.needed() < self.needed();
-            let has_run = wait.is_final && time.abs_diff(copy.seen) >= LOOK_INTERVAL;
+            let has_run = wait.is_final && time.abs_diff(copy.seen) >= POLL_INTERVAL;
             if has_run || (awaits_check && self.obstacle.is_none()) {
                 return true;
             }
         } else if wait.acked == copy.needed()
             && links.is_none_or(|links| {
-                links.len() == copy.members.len()
-                    && links.iter().all(|it| copy.members.contains(&it.address))
+                links.len() == copy.in_sync.len()
+                    && links.iter().all(|it| copy.in_sync.contains(&it.address))
             })
         {
             // This is the usual wait, which needs no copy of the record.
@@ -171,7 +171,7 @@ impl Remembered {
         !next.is_like(copy)
     }
 
-    /// Takes a `wait` that has ended before the last look.
+    /// Takes a `wait` that has ended before the last poll.
     pub(super) fn on_wait(&mut self, wait: Evidence) {
         let time = self.time_at(self.known_at);
         let links = self.listing.as_ref().map(|it| &it.links[..]);
@@ -184,10 +184,10 @@ impl Remembered {
         self.on_changed();
     }
 
-    /// Returns the number of clocks that stay after `wait`.
+    /// Returns the number of timers that stay after `wait`.
     pub(super) fn kept(&self, wait: Evidence) -> u32 {
-        let clocks = self.copy.iter().flat_map(|it| &it.clocks);
-        count(clocks.filter(|it| !wait.is_final || **it < Some(self.period)))
+        let timers = self.copy.iter().flat_map(|it| &it.timers);
+        count(timers.filter(|it| !wait.is_final || **it < Some(self.period)))
     }
 
     /// Returns the check that must precede the number `kept`, if that is lower.
@@ -202,7 +202,7 @@ impl Remembered {
         // A server without an identity needs a connection that has opened since. A program that
         // makes one attempt has only its first, so the time counts from the end of the period.
         let is_listed = self.listing.is_some();
-        let youngest = self.copy.as_ref()?.clocks.get(kept as usize).copied().flatten();
+        let youngest = self.copy.as_ref()?.timers.get(kept as usize).copied().flatten();
         let overdue = youngest.unwrap_or_default().saturating_sub(self.period).min(MAX_GAP);
         let since = *self.lower_since.get_or_insert(if is_listed { now } else { now - overdue });
         Some(Request::Check { since, is_listed })
@@ -217,14 +217,14 @@ impl Remembered {
 
     /// Returns the request that stores the copy as the record `of` a confirmation, if that is due.
     ///
-    /// A server that lists no replica gets no key. Running clocks and the time of a wait beside
-    /// laggards are written at most once a second.
+    /// A server that lists no replica gets no key. Running timers and the time of a wait beside
+    /// out-of-sync replicas are written at most once a second.
     pub(super) fn store(&self, of: Confirm) -> Option<Request> {
         let copy = self.copy.as_ref()?;
         let is_due = match &self.stored {
             None => copy.needed() > 0 || self.links().is_none_or(|it| !it.is_empty()),
             Some(stored) => {
-                let has_run = copy.seen.abs_diff(stored.seen) >= LOOK_INTERVAL;
+                let has_run = copy.seen.abs_diff(stored.seen) >= POLL_INTERVAL;
                 !copy.is_like(stored) || (has_run && copy.stores_time())
             }
         };
@@ -241,7 +241,7 @@ impl Remembered {
         &mut self,
         (expected, text): (String, String),
         found: Option<String>,
-        has_witness: bool,
+        has_failure_detector: bool,
         now: Timestamp,
     ) -> bool {
         let Some(found) = found else {
@@ -254,7 +254,7 @@ impl Remembered {
             return true;
         }
         self.on_text(found);
-        self.apply_listing(has_witness, true);
+        self.apply_listing(has_failure_detector, true);
         false
     }
 
@@ -272,11 +272,11 @@ impl Remembered {
     /// Returns `cause` with the missing replicas and the time that is left, if a period runs.
     pub(super) fn explain(&self, cause: Shortfall, now: Timestamp) -> Shortfall {
         let Some(copy) = self.copy.as_ref().filter(|_| self.misses_replica()) else { return cause };
-        let gap = self.time_at(now).saturating_sub(copy.seen).min(LOOK_INTERVAL);
+        let gap = self.time_at(now).saturating_sub(copy.seen).min(POLL_INTERVAL);
         let lasted = copy.running().next().map_or(self.period, |it| it + gap);
         let mut present = copy.ranked(self.links().unwrap_or_default());
         present.truncate(self.acked as usize);
-        let missing = copy.members.iter().filter(|it| !present.contains(it));
+        let missing = copy.in_sync.iter().filter(|it| !present.contains(it));
         let missing = missing.map(Address::to_string).collect();
         let left = self.period.saturating_sub(lasted);
         self.obstacle.as_ref().unwrap_or(&cause).in_pause(missing, left)
@@ -300,7 +300,7 @@ impl Remembered {
         let former = std::mem::replace(&mut self.stored, text::decode(&text));
         (self.text, self.is_store_refused) = (text, false);
         let Some(stored) = &self.stored else { return };
-        // The time of a try is no news. Otherwise: a client that may not store sees a laggard recover,
+        // The time of a try is no news. Otherwise: a client that may not store sees an out-of-sync replica recover,
         // that one is promoted, a job tries it in vain, and the client forgets that it needs it.
         let is_try =
             stored.running().next().is_none() && former.is_some_and(|it| it.is_like(stored));
@@ -330,11 +330,11 @@ impl Remembered {
         }
     }
 
-    fn apply_listing(&mut self, has_witness: bool, is_watched: bool) {
+    fn apply_listing(&mut self, has_failure_detector: bool, is_watched: bool) {
         let Some(listing) = &self.listing else { return };
         let time = self.time_at(self.known_at);
         if self.is_first(listing) {
-            let mut first = Record::first(listing, self.accepted.is_some(), has_witness);
+            let mut first = Record::first(listing, self.accepted.is_some(), has_failure_detector);
             first.rise_to(self.stated);
             self.copy = Some(first);
         }
@@ -342,7 +342,7 @@ impl Remembered {
         copy.admit(&listing.links, &self.joiners);
         // A server without a backlog or a record stays without a term, and so gets a first record again.
         if listing.has_backlog || self.stored.is_some() {
-            copy.enter_term(listing, has_witness, time);
+            copy.enter_term(listing, has_failure_detector, time);
         }
         copy.restore(self.stated, listing.counters, is_watched);
         self.on_changed();
@@ -351,7 +351,7 @@ impl Remembered {
     fn on_changed(&mut self) {
         let Some(copy) = &self.copy else { return };
         self.accepted = self.accepted.max(Some(copy.needed()));
-        self.joiners.retain(|it| !copy.members.contains(it) && !copy.laggards.contains(it));
+        self.joiners.retain(|it| !copy.in_sync.contains(it) && !copy.out_of_sync.contains(it));
         if copy.needed() == self.needed() && copy.running().all(|it| it < self.period) {
             (self.lower_since, self.obstacle) = (None, None);
         }

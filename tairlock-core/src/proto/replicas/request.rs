@@ -7,7 +7,7 @@ use crate::{
     Confirm,
     error::shortfall::Shortfall,
     op::Response,
-    proto::{Address, Census},
+    proto::{Address, ClusterView},
     time::Timestamp,
 };
 
@@ -16,8 +16,8 @@ use crate::{
 pub enum Request {
     /// A `WAIT`, with the commands around it.
     Wait(WaitRequest),
-    /// A whole [`Look`] at the record of this confirmation.
-    Look(Confirm),
+    /// A whole [`ReplicationPoll`] at the record of this confirmation.
+    Poll(Confirm),
     /// The check that the server was the primary at `since` or later.
     Check {
         /// The time at which a lower number became due.
@@ -66,21 +66,21 @@ pub enum Order {
     /// second connects during the `WAIT` and is promoted, and the first has confirmed a write that
     /// the second lacks.
     WaitLast {
-        /// The confirmation whose record is read in a [`Look`] without counters, if any.
-        look: Option<Confirm>,
+        /// The confirmation whose record is read in a [`ReplicationPoll`] without counters, if any.
+        poll: Option<Confirm>,
         /// Whether a barrier is written for the replicas to acknowledge.
         has_barrier: bool,
     },
     /// It comes first, so the answers behind it can excuse a replica that is missing.
     WaitFirst {
         /// Whether the cluster is asked.
-        takes_census: bool,
+        asks_cluster: bool,
     },
 }
 
 impl Default for Order {
     fn default() -> Self {
-        Self::WaitFirst { takes_census: false }
+        Self::WaitFirst { asks_cluster: false }
     }
 }
 
@@ -90,7 +90,7 @@ pub enum Answer {
     /// `None` if the server has rejected the `WAIT`.
     Waited(Option<Acks>),
     /// `None` if the replies prove nothing.
-    Looked(Option<Look>),
+    Polled(Option<ReplicationPoll>),
     /// The error says why the server is not known to be the primary.
     Checked(Result<(), Shortfall>),
     /// The text that was found; `None` if the server has refused.
@@ -107,18 +107,18 @@ pub struct Acks {
     /// `None` if the server hides them, or was not asked.
     pub links: Option<Vec<Link>>,
     /// The cluster's answer, if it was asked.
-    pub census: Option<Census>,
+    pub cluster_view: Option<ClusterView>,
     /// The number of replicas that the cluster knows of this shard, dead ones included.
     pub known: Option<u32>,
-    /// The look before the `WAIT`, if there was one, and it proves anything.
-    pub look: Option<Look>,
+    /// The poll before the `WAIT`, if there was one, and it proves anything.
+    pub poll: Option<ReplicationPoll>,
     /// Whether the pipeline's barrier, or the record's script, has written anything.
     pub has_written: bool,
 }
 
 /// One reading of a primary's replication and of a record.
 #[derive(Debug, Default)]
-pub struct Look {
+pub struct ReplicationPoll {
     /// The time at which it was asked for.
     pub at: Timestamp,
     /// `None` if the server hides its replicas.
@@ -131,7 +131,7 @@ pub struct Look {
     pub is_whole: bool,
 }
 
-impl Look {
+impl ReplicationPoll {
     /// Returns whether the record's script has run, and has found no replica to remember.
     #[must_use]
     pub fn remembers_none(&self) -> bool {

@@ -1,4 +1,4 @@
-//! [`Revision`]: the requests by which a record learns from a look or a wait.
+//! [`Revision`]: the requests by which a record learns from a poll or a wait.
 
 use super::{
     Replicas,
@@ -10,14 +10,14 @@ use crate::{Confirm, error::shortfall::Shortfall, time::Timestamp};
 /// The number of stores that may find another client's text. After that, the copy stands in.
 const MAX_STORES: u8 = 3;
 
-/// Looks at the server, checks it if the number would fall, and stores the record.
+/// Polls the server, checks it if the number would fall, and stores the record.
 #[derive(Debug)]
 pub struct Revision {
     /// The confirmation whose record this is.
     of: Confirm,
     /// The wait that has just ended on the same connection. Without one, the number does not fall.
     wait: Option<Evidence>,
-    /// The number of replicas that a witness knows, if the record has presumed more.
+    /// The number of replicas that a failure detector knows, if the record has presumed more.
     known: Option<u32>,
     check: Option<Result<(), Shortfall>>,
     /// The texts of the store under way.
@@ -26,7 +26,7 @@ pub struct Revision {
 }
 
 impl Revision {
-    /// Creates a look at the default's record, for which any connection will do.
+    /// Creates a poll of the default's record, for which any connection will do.
     #[must_use]
     pub fn of_default() -> Self {
         Self::new(Confirm::AUTOMATIC, None)
@@ -36,7 +36,7 @@ impl Revision {
         Self { of, wait, known: None, check: None, sent: Default::default(), stores: 0 }
     }
 
-    /// Creates the fall to the replicas that are `known` to a witness, which has just vouched for the primary.
+    /// Creates the fall to the replicas that are `known` to a failure detector, which has just vouched for the primary.
     pub(super) fn down_to(of: Confirm, known: u32) -> Self {
         Self { known: Some(known), check: Some(Ok(())), ..Self::new(of, None) }
     }
@@ -48,11 +48,11 @@ impl Revision {
         answer: Option<Answer>,
         now: Timestamp,
     ) -> Option<Request> {
-        let has_witness = replicas.has_witness();
+        let has_failure_detector = replicas.has_failure_detector();
         let is_applied = match answer {
-            None => return Some(Request::Look(self.of)),
-            Some(Answer::Looked(Some(look))) => {
-                replicas.on_look(self.of, look);
+            None => return Some(Request::Poll(self.of)),
+            Some(Answer::Polled(Some(poll))) => {
+                replicas.on_poll(self.of, poll);
                 false
             }
             Some(Answer::Checked(check)) => {
@@ -61,7 +61,7 @@ impl Revision {
             }
             Some(Answer::Stored(found)) => {
                 let sent = std::mem::take(&mut self.sent);
-                if replicas.number(self.of).on_store(sent, found, has_witness, now) {
+                if replicas.number(self.of).on_store(sent, found, has_failure_detector, now) {
                     return self.finish(replicas);
                 }
                 false

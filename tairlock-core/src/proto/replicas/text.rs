@@ -12,41 +12,42 @@ use crate::proto::Address;
 const NONE: &str = "-";
 
 pub(super) fn encode(record: &Record) -> String {
-    let Record { clocks, seen, counters, term, members, laggards, departures } = record;
+    let Record { timers, seen, counters, term, in_sync, out_of_sync, departures } = record;
     let list = |addresses: &BTreeSet<Address>| {
         word(addresses.iter().map(|it| format!("{}:{}", it.host, it.port)))
     };
     let pair = |pair: Option<(u64, u64)>| word(pair.map(|(a, b)| format!("{a},{b}")));
     let term = term.as_deref().unwrap_or(NONE);
     let head =
-        [&clocks.len().to_string(), term, &list(members), &list(laggards), &pair(*departures)]
+        [&timers.len().to_string(), term, &list(in_sync), &list(out_of_sync), &pair(*departures)]
             .join(" ");
     let millis = |time: Duration| time.as_millis().to_string();
     let Some(oldest) = record.running().last() else {
-        let seen = if laggards.is_empty() { String::new() } else { format!(" {}", millis(*seen)) };
+        let seen =
+            if out_of_sync.is_empty() { String::new() } else { format!(" {}", millis(*seen)) };
         return format!("{head} {NONE}{seen}");
     };
-    // 0.2.0 has one clock, at whose end it falls to `best`. So it gives up no younger replica.
-    let best = clocks.iter().filter(|it| **it < Some(oldest)).count();
-    let clocks = word(clocks.iter().map(|it| word(it.map(millis))));
+    // 0.2.0 has one timer, at whose end it falls to `best`. So it gives up no younger replica.
+    let best = timers.iter().filter(|it| **it < Some(oldest)).count();
+    let timers = word(timers.iter().map(|it| word(it.map(millis))));
     let syncs = pair(counters.map(|it| (it.syncs, it.accepted)));
     let psyncs = pair(counters.and_then(|it| Some((it.psyncs?, it.accepted))));
-    format!("{head} {} {} {best} {syncs} {clocks} {psyncs}", millis(oldest), millis(*seen))
+    format!("{head} {} {} {best} {syncs} {timers} {psyncs}", millis(oldest), millis(*seen))
 }
 
 /// Returns `None` if `text` is no record.
 pub(super) fn decode(text: &str) -> Option<Record> {
     let words: Vec<_> = text.split(' ').collect();
-    let [needed, term, members, laggards, departures, ref period @ ..] = words[..] else {
+    let [needed, term, in_sync, out_of_sync, departures, ref period @ ..] = words[..] else {
         return None;
     };
     let needed = needed.parse::<u32>().ok().filter(|it| *it < TOO_MANY_REPLICAS)? as usize;
     let list = |word: &str| word.split(',').filter(|it| *it != NONE).map(address).collect();
     let record = Record {
-        clocks: vec![None; needed],
+        timers: vec![None; needed],
         term: (term != NONE).then(|| term.into()),
-        members: list(members),
-        laggards: list(laggards),
+        in_sync: list(in_sync),
+        out_of_sync: list(out_of_sync),
         departures: pair(departures),
         ..Record::default()
     };
@@ -60,13 +61,13 @@ fn with_period(record: &Record, words: &[&str]) -> Option<Record> {
     // Format 7 has no further words, and its clients drop them when they write.
     let [lasted, seen, best, syncs, ref further @ ..] = *words else { return None };
     let (lasted, best) = (millis(lasted)?, best.parse::<usize>().ok()?);
-    let mut clocks: Vec<_> = further.first().unwrap_or(&"").split(',').map(millis).collect();
-    if clocks.len() != record.clocks.len() || !clocks.is_sorted() || clocks.last() == Some(&None) {
-        clocks = (0..record.clocks.len()).map(|k| (k >= best).then_some(lasted)).collect();
+    let mut timers: Vec<_> = further.first().unwrap_or(&"").split(',').map(millis).collect();
+    if timers.len() != record.timers.len() || !timers.is_sorted() || timers.last() == Some(&None) {
+        timers = (0..record.timers.len()).map(|k| (k >= best).then_some(lasted)).collect();
     }
     let psyncs = further.get(1).and_then(|it| pair(it)).map(|(psyncs, _)| psyncs);
     let counters = pair(syncs).map(|(syncs, accepted)| GapCounters { syncs, psyncs, accepted });
-    Some(Record { clocks, seen: millis(seen)?, counters, ..record.clone() })
+    Some(Record { timers, seen: millis(seen)?, counters, ..record.clone() })
 }
 
 /// Parses `HOST:PORT`, in which an IPv6 address has no brackets.
@@ -93,8 +94,8 @@ fn millis(word: &str) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    fn clocks(text: &str) -> Option<Vec<Option<u64>>> {
-        Some(decode(text)?.clocks.iter().map(|it| it.map(|it| it.as_secs())).collect())
+    fn timers(text: &str) -> Option<Vec<Option<u64>>> {
+        Some(decode(text)?.timers.iter().map(|it| it.map(|it| it.as_secs())).collect())
     }
 
     #[test]
@@ -111,22 +112,22 @@ mod tests {
     }
 
     #[test]
-    fn period_of_format_7_has_one_time_for_its_clocks() {
+    fn period_of_format_7_has_one_time_for_its_timers() {
         let text = "3 a h:1 - - 12000 9000 1 3,77";
-        assert_eq!(clocks(text), Some(vec![None, Some(12), Some(12)]));
+        assert_eq!(timers(text), Some(vec![None, Some(12), Some(12)]));
         assert_eq!(
             decode(text).unwrap().counters,
             Some(GapCounters { syncs: 3, psyncs: None, accepted: 77 })
         );
         assert_eq!(decode("1 a h:2 h:3 - -"), decode("1 a h:2 h:3 - - 0"), "no time of a try");
-        assert_eq!(clocks("1 a - - - 12000 9000 0 -"), Some(vec![Some(12)]));
-        assert_eq!(clocks(&format!("{text} 5000 2,77")), clocks(text), "too few clocks");
+        assert_eq!(timers("1 a - - - 12000 9000 0 -"), Some(vec![Some(12)]));
+        assert_eq!(timers(&format!("{text} 5000 2,77")), timers(text), "too few timers");
     }
 
     #[test]
     fn absurd_number_is_no_record() {
         for text in ["", "1", "x a - - - -", "1000 a - - - -", "4294967295 a - - - -"] {
-            assert_eq!(clocks(text), None, "{text}");
+            assert_eq!(timers(text), None, "{text}");
         }
     }
 }

@@ -7,13 +7,15 @@ use super::{
     listing::{Listing, count},
     record::{Evidence, Record},
     remembered::Remembered,
-    request::{Acks, Answer, ConnectionFacts, Look, Next, Order, Request, Verdict, WaitRequest},
+    request::{
+        Acks, Answer, ConnectionFacts, Next, Order, ReplicationPoll, Request, Verdict, WaitRequest,
+    },
 };
 use crate::{
     Confirm,
     error::shortfall::Shortfall,
     op::{Response, WAIT_OVERRUN},
-    proto::{Address, Census, Witness},
+    proto::{Address, ClusterView, FailureDetector},
     time::Timestamp,
 };
 
@@ -25,7 +27,7 @@ pub const SLICE: Duration = Duration::from_millis(200);
 /// distant replica would never acknowledge a short one.
 const LONG_SLICE: Duration = Duration::from_secs(2);
 
-/// The time within which a laggard or a hidden replica must answer a count. It is half of the usual
+/// The time within which an out-of-sync replica or a hidden replica must answer a count. It is half of the usual
 /// timeout, so that a replica at the edge of that timeout does not cause one pause after another.
 const COUNT_TIME: Duration = Duration::from_millis(500);
 
@@ -36,7 +38,7 @@ enum Purpose {
     /// It reads the record before a client's first write, and counts replicas that the record may
     /// lack. The flag says whether one has answered the check of `WAIT`.
     Prepare(bool),
-    /// It lets the clocks run, or stops them.
+    /// It lets the timers run, or stops them.
     Watch,
     /// It finds replicas beyond the number.
     Count,
@@ -48,7 +50,7 @@ pub struct ReplicaWait {
     confirm: Confirm,
     connection: ConnectionFacts,
     purpose: Purpose,
-    witness: Witness,
+    failure_detector: FailureDetector,
     /// The time at which the last write was sent, if no earlier wait has followed it.
     written_at: Option<Timestamp>,
     began: Timestamp,
@@ -81,7 +83,7 @@ impl ReplicaWait {
             confirm,
             connection,
             purpose: Purpose::Write,
-            witness: replicas.witness(confirm, connection),
+            failure_detector: replicas.failure_detector(confirm, connection),
             written_at,
             began: now,
             until: now + confirm.effective_timeout(),
@@ -108,7 +110,7 @@ impl ReplicaWait {
         !self.confirm.is_aof() && !replicas.period(self.record()).is_prepared
     }
 
-    /// Makes this the wait of a [`Duty`](super::Duty).
+    /// Makes this the wait of a [`BackgroundStep`](super::BackgroundStep).
     pub fn move_to_background(&mut self, replicas: &mut Replicas) {
         let is_watch = replicas.number(self.record()).misses_replica();
         self.purpose = if is_watch { Purpose::Watch } else { Purpose::Count };
@@ -119,7 +121,7 @@ impl ReplicaWait {
     /// Only a stated grace period that applies has a record of its own. And the short timeout of
     /// one lock must not let a distant replica look dead to all.
     pub fn record(&self) -> Confirm {
-        if self.confirm.is_automatic() || self.witness != Witness::Period {
+        if self.confirm.is_automatic() || self.failure_detector != FailureDetector::Period {
             return Confirm::AUTOMATIC;
         }
         let usual = Confirm::AUTOMATIC.effective_timeout();
@@ -140,10 +142,10 @@ impl ReplicaWait {
     }
 
     /// Returns whether a new connection must show `now` if the primary has been replaced. Nothing
-    /// else can, where no witness is asked.
+    /// else can, where no failure detector is asked.
     pub fn must_probe(&self, replicas: &mut Replicas, now: Timestamp) -> bool {
         !replicas.is_hidden
-            && !replicas.has_witness()
+            && !replicas.has_failure_detector()
             && (replicas.number(self.record()).misses_replica()
                 || self.has_missed && now.since(self.began) > Confirm::DEFAULT_TIMEOUT)
     }
@@ -155,9 +157,9 @@ impl ReplicaWait {
 
     /// Returns the record to read in front of the writes, whose replies will probably take this `time`.
     ///
-    /// Behind a proxy, no look may come between the writes and their `WAIT`. After that `WAIT`, it
+    /// Behind a proxy, no poll may come between the writes and their `WAIT`. After that `WAIT`, it
     /// would cost the callers a third round trip.
-    pub fn look_ahead(&self, replicas: &mut Replicas, time: Duration) -> Option<Confirm> {
+    pub fn poll_ahead(&self, replicas: &mut Replicas, time: Duration) -> Option<Confirm> {
         if !self.connection.may_be_proxy || self.confirm.is_aof() {
             return None;
         }
@@ -176,7 +178,7 @@ impl ReplicaWait {
         {
             return None;
         }
-        let order = Order::WaitLast { look: self.due_look(replicas), has_barrier: false };
+        let order = Order::WaitLast { poll: self.due_poll(replicas), has_barrier: false };
         let (limit, lists) = (self.confirm.effective_timeout(), !self.is_blind());
         self.request = WaitRequest { awaited: all, limit, lists, order };
         Some(self.request)
@@ -215,9 +217,9 @@ impl ReplicaWait {
                 // A blind wait for no replica sends nothing, so no pipeline would read the record.
                 let sends_nothing = self.is_blind() && self.all(replicas) == 0;
                 let number = replicas.number(self.record());
-                // Only a whole look tells the server's time, and so the age of the last try.
-                let needs_look = sends_nothing || self.tries_laggards(number);
-                if number.accepted().is_none() || (needs_look && number.is_due(now)) {
+                // Only a whole poll tells the server's time, and so the age of the last try.
+                let needs_poll = sends_nothing || self.tries_out_of_sync(number);
+                if number.accepted().is_none() || (needs_poll && number.is_due(now)) {
                     self.revision = Some(Revision::new(self.record(), None));
                 }
             }
@@ -277,16 +279,16 @@ impl ReplicaWait {
                 Next::Send(Request::Wait(_)) => Answer::Waited(Some(Acks {
                     acked,
                     links: Some(listing.links.clone()),
-                    census: Some(Census::Alive(count(&listing.links))),
+                    cluster_view: Some(ClusterView::Alive(count(&listing.links))),
                     ..Acks::default()
                 })),
-                Next::Send(Request::Look(_)) => {
+                Next::Send(Request::Poll(_)) => {
                     let listing = Some(listing.clone());
-                    Answer::Looked(Some(Look {
+                    Answer::Polled(Some(ReplicationPoll {
                         at: now,
                         listing,
                         is_whole: true,
-                        ..Look::default()
+                        ..ReplicationPoll::default()
                     }))
                 }
                 Next::Send(Request::Check { .. }) => Answer::Checked(Ok(())),
@@ -298,9 +300,9 @@ impl ReplicaWait {
 
     /// Returns the first `WAIT`, now that the record is read.
     fn begin(&mut self, replicas: &mut Replicas, now: Timestamp) -> Next {
-        // That look may have shown that the server hides its replicas.
+        // That poll may have shown that the server hides its replicas.
         let record = self.record();
-        self.witness = replicas.witness(self.confirm, self.connection);
+        self.failure_detector = replicas.failure_detector(self.confirm, self.connection);
         if self.record() != record {
             return self.advance(replicas, None, now);
         }
@@ -317,7 +319,7 @@ impl ReplicaWait {
                 (more, record.effective_timeout())
             }
             (Purpose::Count, Some(more)) => (more, COUNT_TIME),
-            (Purpose::Prepare(_), _) if number.has_just_tried_laggards(now) => {
+            (Purpose::Prepare(_), _) if number.has_just_tried_out_of_sync(now) => {
                 return self.end_count(replicas);
             }
             (Purpose::Prepare(has_seen), Some(more))
@@ -330,20 +332,20 @@ impl ReplicaWait {
         if self.purpose != Purpose::Write {
             (self.began, self.until) = (now, now + time);
         }
-        let order = match self.due_look(replicas) {
+        let order = match self.due_poll(replicas) {
             // From Redis 7.2 on, a `WAIT` counts a frozen replica unless a write precedes it.
             _ if self.purpose != Purpose::Write => {
-                Order::WaitLast { look: Some(record), has_barrier: true }
+                Order::WaitLast { poll: Some(record), has_barrier: true }
             }
             // Kvrocks asks for an acknowledgement only if the `WAIT` arrives with the write. And a
-            // proxy may send a `WAIT` to the shard of the command before it, so no look comes between.
-            _ if self.connection.may_be_proxy => Order::WaitLast { look: None, has_barrier: true },
-            Some(look) if awaited >= all => {
-                Order::WaitLast { look: Some(look), has_barrier: false }
+            // proxy may send a `WAIT` to the shard of the command before it, so no poll comes between.
+            _ if self.connection.may_be_proxy => Order::WaitLast { poll: None, has_barrier: true },
+            Some(poll) if awaited >= all => {
+                Order::WaitLast { poll: Some(poll), has_barrier: false }
             }
-            _ => {
-                Order::WaitFirst { takes_census: self.witness == Witness::Cluster && awaited < all }
-            }
+            _ => Order::WaitFirst {
+                asks_cluster: self.failure_detector == FailureDetector::Cluster && awaited < all,
+            },
         };
         self.wait(replicas, awaited, order, now)
     }
@@ -360,17 +362,17 @@ impl ReplicaWait {
     /// Returns another `WAIT`, behind which the server is asked for its replicas.
     fn wait_again(&mut self, replicas: &mut Replicas, awaited: u32, now: Timestamp) -> Next {
         self.has_missed |= self.is_blind();
-        let takes_census = self.witness == Witness::Cluster
+        let asks_cluster = self.failure_detector == FailureDetector::Cluster
             && self.purpose == Purpose::Write
             && (self.acked() < self.all(replicas) || self.find_demand(replicas).is_none());
-        self.wait(replicas, awaited, Order::WaitFirst { takes_census }, now)
+        self.wait(replicas, awaited, Order::WaitFirst { asks_cluster }, now)
     }
 
     /// Takes the replies to a `WAIT`. Returns whether the record must be read, or learn from them.
     fn on_acks(&mut self, replicas: &mut Replicas, mut acks: Acks, now: Timestamp) -> bool {
         let (record, acked) = (self.record(), acks.acked);
-        if let Some(look) = acks.look.take() {
-            replicas.on_look(record, look);
+        if let Some(poll) = acks.poll.take() {
+            replicas.on_poll(record, poll);
         }
         // A user who may write no barrier must still find replicas, although a late one then counts.
         if acks.has_written || matches!(self.purpose, Purpose::Prepare(_) | Purpose::Count) {
@@ -387,8 +389,8 @@ impl ReplicaWait {
         let period = replicas.period(record);
         let (needed, timeout) = (period.number.needed(), record.effective_timeout());
         let has_usual_time = self.until.since(self.began) >= timeout;
-        // This also holds for a wait for fewer than are needed. Otherwise: a witness excuses a dead
-        // replica, the other one stays late, no clock starts, and the pause never ends.
+        // This also holds for a wait for fewer than are needed. Otherwise: a failure detector excuses a dead
+        // replica, the other one stays late, no timer starts, and the pause never ends.
         let has_timed_out =
             is_short && self.is_last(now) && (has_usual_time || self.purpose == Purpose::Write);
         let lacks_link = acked < needed && self.has_every_link(period.number.record());
@@ -400,22 +402,22 @@ impl ReplicaWait {
             waited: now.since(self.began),
         };
         if self.purpose == Purpose::Write && (lacks_link || (has_timed_out && has_usual_time)) {
-            period.duties.on_watched(now);
+            period.background.on_watched(now);
         } else if self.purpose != Purpose::Write && (self.evidence.is_timely || acked < needed) {
-            period.duties.on_evidence();
+            period.background.on_evidence();
         }
         // The record was read before a `WAIT` that has succeeded, but a miss is news when it ends.
         let links = self.acks.as_ref().and_then(|it| it.links.as_deref());
         period.number.is_due(if acked < needed { now } else { self.sent_at })
             || period.number.is_news(self.evidence, links, now)
-            || self.tries_laggards(&period.number)
+            || self.tries_out_of_sync(&period.number)
     }
 
     /// Returns whether this wait would keep a client's first write for replicas that were given up.
-    fn tries_laggards(&self, number: &Remembered) -> bool {
+    fn tries_out_of_sync(&self, number: &Remembered) -> bool {
         matches!(self.purpose, Purpose::Prepare(_))
             && number.uncounted().is_some()
-            && number.record().is_some_and(|it| !it.laggards.is_empty())
+            && number.record().is_some_and(|it| !it.out_of_sync.is_empty())
     }
 
     /// Judges the writes by the last `WAIT`, from which the record has learnt.
@@ -431,8 +433,8 @@ impl ReplicaWait {
         let has_silent = self.confirm.is_automatic()
             && acked < required
             && (self.is_last(now) || self.request.awaited < required);
-        let must_vouch =
-            self.witness == Witness::Sentinels && (has_silent || (required..all).contains(&acked));
+        let must_vouch = self.failure_detector == FailureDetector::Sentinels
+            && (has_silent || (required..all).contains(&acked));
         if (must_vouch || acked >= required) && !self.is_settled(replicas) {
             // The replicas that are connected have had their time, and answer at once.
             return self.wait_again(replicas, acked, now);
@@ -444,7 +446,7 @@ impl ReplicaWait {
         }
         if acked >= required {
             let known = self.acks.as_ref().and_then(|it| it.known);
-            return self.confirm_by_witness(replicas, required, known, now);
+            return self.confirm_by_failure_detector(replicas, required, known, now);
         }
         self.on_too_few(replicas, now)
     }
@@ -457,10 +459,12 @@ impl ReplicaWait {
     ) -> Next {
         let (acked, required) = (self.acked(), self.demand.0);
         match vouched {
-            Ok(known) => return self.confirm_by_witness(replicas, acked, Some(known), now),
+            Ok(known) => {
+                return self.confirm_by_failure_detector(replicas, acked, Some(known), now);
+            }
             Err(_) if acked < required => {}
             // The replica that the sentinels reach may be just about to connect, or late. Only a
-            // wait for it that times out starts the clock of a missing one.
+            // wait for it that times out starts the timer of a missing one.
             Err(Shortfall::UnlinkedReplica) if now < self.until => self.demand.0 = acked + 1,
             Err(refusal) => {
                 let all = self.all(replicas);
@@ -483,11 +487,11 @@ impl ReplicaWait {
         self.wait_again(replicas, required, now)
     }
 
-    /// Confirms writes that have `required` this many replicas, of those `known` to a witness.
+    /// Confirms writes that have `required` this many replicas, of those `known` to a failure detector.
     ///
-    /// A first record presumes a replica for a link that has ended. If the witness knows of none,
-    /// that was a reconnection, or the second channel of a replica, and its clock goes at once.
-    fn confirm_by_witness(
+    /// A first record presumes a replica for a link that has ended. If the failure detector knows of none,
+    /// that was a reconnection, or the second channel of a replica, and its timer goes at once.
+    fn confirm_by_failure_detector(
         &mut self,
         replicas: &mut Replicas,
         required: u32,
@@ -499,7 +503,7 @@ impl ReplicaWait {
         if !self.is_blind() {
             replicas.hints.last_required = Some(required);
         }
-        let is_presumed = |it: &Record| it.needed() > acked && count(&it.members) <= acked;
+        let is_presumed = |it: &Record| it.needed() > acked && count(&it.in_sync) <= acked;
         if known.is_none_or(|it| it > acked)
             || !replicas.number(record).record().is_some_and(is_presumed)
         {
@@ -532,14 +536,15 @@ impl ReplicaWait {
         Next::Undecided
     }
 
-    /// Returns the confirmation of the writes. A witness may have `known` fewer replicas than are needed.
+    /// Returns the confirmation of the writes. A failure detector may have `known` fewer replicas than are needed.
     fn confirmed(&self, replicas: &mut Replicas, known: Option<u32>) -> Verdict {
         let hints = &mut replicas.hints;
         (hints.is_paused, hints.is_lagging, hints.is_below_floor) = (false, false, false);
         let stated = self.confirm.stated().map_or(0, |_| self.confirm.required());
         let all = self.all(replicas).min(known.unwrap_or(u32::MAX));
         // A cluster's shards may differ in their replicas, but sentinels have what the program states.
-        let all = if self.witness == Witness::Cluster { all } else { all.max(stated) };
+        let all =
+            if self.failure_detector == FailureDetector::Cluster { all } else { all.max(stated) };
         Verdict::Confirmed { acked: self.acked(), all }
     }
 
@@ -560,16 +565,16 @@ impl ReplicaWait {
     }
 
     /// Returns the acknowledgements that the writes need, and the reason if they have fewer;
-    /// `None` if that takes a census.
+    /// `None` if that takes the cluster view.
     fn find_demand(&self, replicas: &mut Replicas) -> Option<(u32, Shortfall)> {
         let (acks, all) = (self.acks.as_ref()?, self.all(replicas));
         let record = replicas.number(self.record()).record();
         let connected = acks.links.as_deref().map(|links| {
             let Some(record) = record else { return count(links) };
             // A stated number without a period gives no replica up. And a late newcomer, which the
-            // record lacks, must not stand in for a silent member.
+            // record lacks, must not stand in for a silent in-sync replica.
             let counts = |(k, it): &(u32, &Address)| {
-                self.floor() > 0 || *k < acks.acked || record.members.contains(*it)
+                self.floor() > 0 || *k < acks.acked || record.in_sync.contains(*it)
             };
             if count(links) <= acks.acked {
                 return count(links);
@@ -577,7 +582,13 @@ impl ReplicaWait {
             let counted = (0..).zip(record.ranked(links)).filter(counts).map(|(_, it)| it);
             count(counted.collect::<BTreeSet<_>>())
         });
-        self.witness.demand(self.confirm, all, acks.acked, connected, acks.census.as_ref())
+        self.failure_detector.demand(
+            self.confirm,
+            all,
+            acks.acked,
+            connected,
+            acks.cluster_view.as_ref(),
+        )
     }
 
     /// Returns whether the replies show who has the writes. A list from before the `WAIT` does so
@@ -591,10 +602,10 @@ impl ReplicaWait {
             || self.acks.as_ref().is_some_and(|it| it.links.is_none())
     }
 
-    /// Returns whether as many replicas have acknowledged as the server has listed, without laggards.
+    /// Returns whether as many replicas have acknowledged as the server has listed, without out-of-sync replicas.
     fn has_every_link(&self, record: Option<&Record>) -> bool {
         let Some(Acks { acked, links: Some(links), .. }) = &self.acks else { return false };
-        let counts = |it: &&Address| record.is_none_or(|record| !record.laggards.contains(*it));
+        let counts = |it: &&Address| record.is_none_or(|record| !record.out_of_sync.contains(*it));
         let addresses = links.iter().map(|it| &it.address).filter(counts);
         count(addresses.clone()) <= *acked || count(addresses.collect::<BTreeSet<_>>()) <= *acked
     }
@@ -606,7 +617,7 @@ impl ReplicaWait {
         record.ranked(links).into_iter().cloned().collect()
     }
 
-    /// Returns the acknowledgements that a write needs unless a witness excuses a replica.
+    /// Returns the acknowledgements that a write needs unless a failure detector excuses a replica.
     fn all(&self, replicas: &mut Replicas) -> u32 {
         if self.confirm.is_aof() {
             return self.floor();
@@ -617,22 +628,23 @@ impl ReplicaWait {
     /// Returns the stated number, unless a grace period may lower it. Without the remembered one
     /// above it: the program states one replica, the primary has two, and the other is promoted.
     fn floor(&self) -> u32 {
-        let has_period = self.confirm.is_automatic() || self.witness == Witness::Period;
+        let has_period =
+            self.confirm.is_automatic() || self.failure_detector == FailureDetector::Period;
         if has_period { 0 } else { self.confirm.required() }
     }
 
-    /// Returns the acknowledgements to await first. Only a witness can have excused a replica.
+    /// Returns the acknowledgements to await first. Only a failure detector can have excused a replica.
     fn guess(&self, replicas: &mut Replicas) -> u32 {
         let all = self.all(replicas);
-        match self.witness {
-            Witness::Sentinels | Witness::Cluster => {
+        match self.failure_detector {
+            FailureDetector::Sentinels | FailureDetector::Cluster => {
                 replicas.hints.last_required.unwrap_or(all).min(all)
             }
             _ => all,
         }
     }
 
-    fn due_look(&self, replicas: &mut Replicas) -> Option<Confirm> {
+    fn due_poll(&self, replicas: &mut Replicas) -> Option<Confirm> {
         let record = self.record();
         replicas.number(record).is_due(self.began).then_some(record)
     }
@@ -643,7 +655,7 @@ impl ReplicaWait {
 
     /// Returns whether nothing can excuse a replica, so that the server need not list them.
     const fn is_blind(&self) -> bool {
-        matches!(self.witness, Witness::Absent(_))
+        matches!(self.failure_detector, FailureDetector::Absent(_))
     }
 
     /// Returns whether the replicas have had all of their time.

@@ -30,7 +30,7 @@ pub(super) async fn drive(
     while !group.has_ended() {
         // A busy lock is no reason to wait for replicas.
         for (at, response) in ended {
-            jobs[at].ticket.finish(|| response.map(Done::Op));
+            jobs[at].handle.finish(|| response.map(Done::Op));
         }
         // The next `WAIT` covers further writes too. In the queue, they would outlast their own deadlines.
         if group.keeps_waiting()
@@ -42,7 +42,7 @@ pub(super) async fn drive(
                 let Work::Op(Op::Confirmed(op), ask) = &job.work else { continue };
                 match group.join(at, op, *ask) {
                     Ok(()) => _ = joined.insert(at, job),
-                    Err(error) => job.ticket.finish(|| Err(error)),
+                    Err(error) => job.handle.finish(|| Err(error)),
                 }
             }
         }
@@ -54,7 +54,7 @@ pub(super) async fn drive(
         ended = group.step(|| pool.is_starving()).await;
         for (at, response) in ended.extract_if(.., |(at, _)| *at >= jobs.len()) {
             if let Some(job) = joined.remove(&at) {
-                job.ticket.finish(|| response.map(Done::Op));
+                job.handle.finish(|| response.map(Done::Op));
             }
         }
     }

@@ -36,7 +36,7 @@ pub(super) enum Kind {
     /// The same for writes with [`Patience`](crate::op::Patience), which may keep their connection for seconds.
     Patient(Confirm, Duration),
     /// A wait in the background, which follows no write of a caller.
-    Duty(Confirm),
+    Background(Confirm),
     Batch,
 }
 
@@ -50,7 +50,7 @@ impl Work {
     pub(super) fn kind(&self) -> Kind {
         match self {
             Self::Op(Op::Confirmed(op), _) if matches!(op.op, Op::WaitReplicas { .. }) => {
-                Kind::Duty(op.confirm)
+                Kind::Background(op.confirm)
             }
             Self::Op(Op::Confirmed(op), _) if op.patience.is_some() => {
                 Kind::Patient(op.confirm, op.each)
@@ -86,12 +86,12 @@ pub(super) enum Done {
 pub(super) struct Job {
     pub(super) work: Work,
     pub(super) timeout: Duration,
-    pub(super) ticket: Arc<Ticket>,
+    pub(super) handle: Arc<JobHandle>,
 }
 
 /// The progress of a job, for its caller.
 #[derive(Default)]
-pub(super) struct Ticket(Mutex<Progress>);
+pub(super) struct JobHandle(Mutex<Progress>);
 
 #[derive(Default)]
 struct Progress {
@@ -101,7 +101,7 @@ struct Progress {
     waker: Option<Waker>,
 }
 
-impl Ticket {
+impl JobHandle {
     /// Returns the time at which the job got a connection, or at which its timeout has begun again.
     pub(super) fn sent_at(&self) -> Option<Timestamp> {
         lock(&self.0).sent_at
@@ -137,7 +137,7 @@ impl Ticket {
 impl Job {
     /// Returns whether its caller has left.
     pub(super) fn is_abandoned(&self) -> bool {
-        Arc::strong_count(&self.ticket) == 1
+        Arc::strong_count(&self.handle) == 1
     }
 }
 
@@ -145,7 +145,7 @@ impl Drop for Job {
     /// The caller must not wait for a task that has panicked.
     fn drop(&mut self) {
         let text = "the connection was given up";
-        self.ticket.finish(|| Err(BackendError::ambiguous(BackendErrorKind::Unreachable, text)));
+        self.handle.finish(|| Err(BackendError::ambiguous(BackendErrorKind::Unreachable, text)));
     }
 }
 
@@ -182,9 +182,9 @@ impl JobQueue {
         self.keys_in_use.as_ref().zip(job.work.key()).is_none_or(|(keys, key)| !keys.contains(key))
     }
 
-    /// Removes the job of `ticket`, if it still waits.
-    pub(super) fn withdraw(&mut self, ticket: &Arc<Ticket>) -> Option<Job> {
-        self.jobs.remove(self.jobs.iter().position(|job| Arc::ptr_eq(&job.ticket, ticket))?)
+    /// Removes the job of `handle`, if it still waits.
+    pub(super) fn withdraw(&mut self, handle: &Arc<JobHandle>) -> Option<Job> {
+        self.jobs.remove(self.jobs.iter().position(|job| Arc::ptr_eq(&job.handle, handle))?)
     }
 
     pub(super) fn take_all(&mut self) -> VecDeque<Job> {
@@ -207,7 +207,7 @@ impl JobQueue {
             let is_due = job.work.kind() == kind && self.is_ready(&job);
             keys += if is_due { job.work.key_count() } else { 0 };
             if is_due && (group.is_empty() || keys <= MAX_KEYS) {
-                lock(&job.ticket.0).sent_at = Some(now);
+                lock(&job.handle.0).sent_at = Some(now);
                 group.push(job);
             } else {
                 self.jobs.push_back(job);
@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     fn job(op: Op) -> Job {
-        Job { work: Work::Op(op, false), timeout: Duration::ZERO, ticket: Arc::default() }
+        Job { work: Work::Op(op, false), timeout: Duration::ZERO, handle: Arc::default() }
     }
 
     fn inspect(key: &str) -> Op {

@@ -27,7 +27,7 @@ pub trait ValueSet<C> {
 
     /// Appends the values, in the order that the other methods use.
     #[doc(hidden)]
-    fn members<'a>(&'a self, members: &mut Vec<Member<'a, C>>) -> Result<(), Error>;
+    fn members<'a>(&'a self, members: &mut Vec<SetEntry<'a, C>>) -> Result<(), Error>;
 
     /// Decodes the next values of `stored`.
     #[doc(hidden)]
@@ -51,7 +51,7 @@ pub type Stored<'a> = slice::Iter<'a, Option<StoredValue>>;
 
 /// A value of a set.
 #[derive(Debug)]
-pub struct Member<'a, C> {
+pub struct SetEntry<'a, C> {
     /// Its client.
     pub client: &'a C,
     /// A number that no other client has.
@@ -67,7 +67,7 @@ impl<C, S: ValueSet<C> + ?Sized> ValueSet<C> for &S {
     type Snapshots = S::Snapshots;
     type Originals = S::Originals;
 
-    fn members<'a>(&'a self, members: &mut Vec<Member<'a, C>>) -> Result<(), Error> {
+    fn members<'a>(&'a self, members: &mut Vec<SetEntry<'a, C>>) -> Result<(), Error> {
         S::members(self, members)
     }
 
@@ -95,7 +95,7 @@ macro_rules! lists {
             type Snapshots = Vec<S::Snapshots>;
             type Originals = Vec<S::Originals>;
 
-            fn members<'a>(&'a self, members: &mut Vec<Member<'a, C>>) -> Result<(), Error> {
+            fn members<'a>(&'a self, members: &mut Vec<SetEntry<'a, C>>) -> Result<(), Error> {
                 self.iter().try_for_each(|set| set.members(members))
             }
 
@@ -139,7 +139,7 @@ macro_rules! tuples {
             type Snapshots = ($($S::Snapshots,)+);
             type Originals = ($($S::Originals,)+);
 
-            fn members<'a>(&'a self, members: &mut Vec<Member<'a, C>>) -> Result<(), Error> {
+            fn members<'a>(&'a self, members: &mut Vec<SetEntry<'a, C>>) -> Result<(), Error> {
                 $(self.$n.members(members)?;)+
                 Ok(())
             }

@@ -1,4 +1,4 @@
-//! [`Turn`]: the place of one update among its client's [turns](crate::proto::value::turns).
+//! [`LinePosition`]: the place of one update among its client's [turns](crate::proto::value::turns).
 
 use std::{fmt, future::poll_fn, sync::Arc, task::Poll};
 
@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The place of an update in the lines of its keys. Dropped, it lets the next update begin.
-pub(super) struct Turn {
+pub(super) struct LinePosition {
     values: Arc<ValueCache>,
     clock: Clock,
     id: u64,
@@ -35,7 +35,7 @@ pub(super) enum Waited {
     InVain,
 }
 
-impl Turn {
+impl LinePosition {
     pub(super) fn new(state: &ClientState, keys: Arc<[Key]>, must_win: bool) -> Self {
         let id = state.values.with_turns(Turns::next_id);
         Self { values: Arc::clone(&state.values), clock: state.clock.clone(), id, keys, must_win }
@@ -93,15 +93,15 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for LinePosition {
     fn drop(&mut self) {
         let now = self.clock.now();
         self.values.with_turns(|turns| turns.leave(self.id, now));
     }
 }
 
-impl fmt::Debug for Turn {
+impl fmt::Debug for LinePosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Turn").field("id", &self.id).finish_non_exhaustive()
+        f.debug_struct("LinePosition").field("id", &self.id).finish_non_exhaustive()
     }
 }

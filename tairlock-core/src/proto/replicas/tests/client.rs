@@ -62,7 +62,7 @@ struct Task {
     /// The request under way, and the time at which it was sent.
     sent: Option<(Request, Millis)>,
     /// The answers to the questions that precede its `WAIT`, which the server gives at once.
-    early: Option<(Vec<Link>, Option<Look>)>,
+    early: Option<(Vec<Link>, Option<ReplicationPoll>)>,
     /// Whether the last list of replicas is older than its `WAIT`.
     has_early_list: bool,
     written_at: Millis,
@@ -125,7 +125,10 @@ impl Client {
             self.disconnect();
             self.tasks[number].due = match number {
                 0 => Some(world.down_until),
-                _ => self.machine.next_duty(self.record(), at(world.now)).map(|_| world.now + 500),
+                _ => self
+                    .machine
+                    .next_background_step(self.record(), at(world.now))
+                    .map(|_| world.now + 500),
             };
             self.deadline = None;
             return;
@@ -141,10 +144,10 @@ impl Client {
                 }
             }
             None if number == 0 => self.attempt(&mut task, of, world),
-            None => match self.machine.next_duty(self.record(), at(world.now)) {
+            None => match self.machine.next_background_step(self.record(), at(world.now)) {
                 None => task.due = None,
-                Some(Duty::Sleep(until)) => task.due = Some(millis(until)),
-                Some(Duty::Wait) => {
+                Some(BackgroundStep::Sleep(until)) => task.due = Some(millis(until)),
+                Some(BackgroundStep::Wait) => {
                     let mut wait = self.wait(self.record(), None, world.now);
                     wait.move_to_background(&mut self.machine);
                     task.job = Some(Job::Wait(wait));
@@ -167,9 +170,9 @@ impl Client {
             return self.advance(task, None, true, world);
         }
         let is_alone = self.machine.state() == Replication::Alone;
-        if self.machine.state() == Replication::Unknown || self.machine.is_look_due(at(now)) {
-            let look = Look { server_time: None, ..self.look(false, now, world) };
-            self.machine.on_look(Confirm::AUTOMATIC, look);
+        if self.machine.state() == Replication::Unknown || self.machine.is_poll_due(at(now)) {
+            let poll = ReplicationPoll { server_time: None, ..self.poll(false, now, world) };
+            self.machine.on_poll(Confirm::AUTOMATIC, poll);
         }
         if is_alone && self.machine.accepts_unconfirmed() {
             world.primaries[of].written_at = now;
@@ -207,9 +210,9 @@ impl Client {
                 if matches!(wait.order, Order::WaitLast { has_barrier: true, .. }) {
                     (world.primaries[of].written_at, task.written_at) = (now, now);
                 }
-                if let Order::WaitLast { look, .. } = wait.order {
-                    let look = look.map(|_| self.look(false, now, world));
-                    task.early = Some((world.listing(of, false).links, look));
+                if let Order::WaitLast { poll, .. } = wait.order {
+                    let poll = poll.map(|_| self.poll(false, now, world));
+                    task.early = Some((world.listing(of, false).links, poll));
                 }
                 if world.acks(of, task.written_at) < wait.awaited {
                     task.due = Some(now + ROUND_TRIP + millis(Timestamp::default() + wait.limit));
@@ -276,14 +279,14 @@ impl Client {
                     task.timely = task.acked;
                 }
                 let late = || (world.listing(of, false).links, None);
-                let (mut links, look) = task.early.take().unwrap_or_else(late);
+                let (mut links, poll) = task.early.take().unwrap_or_else(late);
                 links.retain(|it| it.offset > 0);
-                (acks.links, acks.look) = (lists.then_some(links), look);
+                (acks.links, acks.poll) = (lists.then_some(links), poll);
                 acks.has_written = matches!(order, Order::WaitLast { has_barrier: true, .. });
                 task.has_early_list = lists && matches!(order, Order::WaitLast { .. });
                 Answer::Waited(Some(acks))
             }
-            Request::Look(_) => Answer::Looked(Some(self.look(true, sent_at, world))),
+            Request::Poll(_) => Answer::Polled(Some(self.poll(true, sent_at, world))),
             Request::Store { expected, text, .. } if self.program.access == Access::Stores => {
                 let stored = &mut world.primaries[of].text;
                 let next = if *stored == expected { text } else { stored.clone() };
@@ -291,13 +294,13 @@ impl Client {
             }
             Request::Store { .. } => Answer::Stored(None),
             Request::Check { since, is_listed } => {
-                let is_in_office =
+                let is_still_primary =
                     if is_listed { of == self.target(world) } else { opened_at >= millis(since) };
-                if !is_in_office {
+                if !is_still_primary {
                     task.job = None;
                     self.disconnect();
                 }
-                Answer::Checked(is_in_office.then_some(()).ok_or(Shortfall::UnreachedPrimary))
+                Answer::Checked(is_still_primary.then_some(()).ok_or(Shortfall::UnreachedPrimary))
             }
             Request::Vouch { replicas, .. } => {
                 let needed = self.machine.remembered(self.record()).unwrap_or(0);
@@ -308,11 +311,11 @@ impl Client {
         }
     }
 
-    fn look(&self, is_whole: bool, sent_at: Millis, world: &World) -> Look {
+    fn poll(&self, is_whole: bool, sent_at: Millis, world: &World) -> ReplicationPoll {
         let (of, ..) = self.connection.expect("a connection");
         let text =
             (self.program.access != Access::Nothing).then(|| world.primaries[of].text.clone());
-        Look {
+        ReplicationPoll {
             at: at(sent_at),
             listing: (!self.is_hidden).then(|| world.listing(of, is_whole)),
             // The server's clock is decades ahead of the client's.

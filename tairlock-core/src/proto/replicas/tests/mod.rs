@@ -14,7 +14,7 @@ use self::{
     world::{Event, Event::*, REPLICAS},
 };
 use super::{
-    Look, Replicas, Request,
+    Replicas, ReplicationPoll, Request,
     listing::{Counters, Listing},
     record::{Evidence, Record},
     remembered::Remembered,
@@ -162,7 +162,7 @@ fn late_replica_causes_one_pause_whoever_can_await_it() {
         assert_resumes(&history, 60..=75);
         assert_resumes(&hidden(history), 60..=75);
     }
-    // The laggard is level with the member whenever a call begins.
+    // The out-of-sync replica is level with the in-sync replica whenever a call begins.
     assert_resumes(&of(2, &[job(20)], &[(10, Lag(1))], 400), 80..=130);
 }
 
@@ -195,7 +195,7 @@ fn replica_that_joins_late_causes_no_pause() {
 }
 
 #[test]
-fn newcomer_does_not_stand_in_for_a_silent_member() {
+fn newcomer_does_not_stand_in_for_a_silent_replica() {
     assert_safe(&of(
         1,
         &[BUSY],
@@ -300,25 +300,25 @@ fn restart_from_an_old_snapshot_shortens_no_period() {
 }
 
 #[test]
-fn clock_that_runs_stays_the_oldest_when_the_number_rises() {
+fn timer_that_runs_stays_the_oldest_when_the_number_rises() {
     let running = Some(Duration::from_secs(50));
-    let mut record = Record { clocks: vec![running], ..Record::default() };
+    let mut record = Record { timers: vec![running], ..Record::default() };
     record.rise_to(2);
-    assert_eq!(record.clocks, [None, running]);
+    assert_eq!(record.timers, [None, running]);
 }
 
 /// A first replica changes the replication ID too, and must not prolong a pause.
 #[test]
-fn new_replication_id_resets_the_clocks_only_after_a_restart() {
+fn new_replication_id_resets_the_timers_only_after_a_restart() {
     let running = Some(Duration::from_secs(50));
     for (uptime, expected) in [(5, None), (500, running)] {
         let mut record =
-            Record { clocks: vec![running], term: Some("old".into()), ..Record::default() };
+            Record { timers: vec![running], term: Some("old".into()), ..Record::default() };
         let counters = Counters { uptime: Duration::from_secs(uptime), ..Counters::default() };
         let listing =
             Listing { term: "new".into(), counters: Some(counters), ..Listing::default() };
         record.enter_term(&listing, false, Duration::from_secs(100));
-        assert_eq!(record.clocks, [expected], "{uptime} s");
+        assert_eq!(record.timers, [expected], "{uptime} s");
     }
 }
 
@@ -373,7 +373,7 @@ fn late_replica_beside_one_that_sentinels_excuse_causes_one_pause() {
 }
 
 #[test]
-fn first_record_drops_a_presumed_replica_that_no_witness_knows() {
+fn first_record_drops_a_presumed_replica_that_no_failure_detector_knows() {
     let programs = [Program { from: 20, ..BUSY }];
     for (replicas, event, needed) in [(1, Connect(0, 1), "1 "), (2, Kill(1), "2 ")] {
         let history = History { has_sentinels: true, ..of(replicas, &programs, &[(5, event)], 22) };
@@ -398,9 +398,9 @@ fn watch_that_an_outage_has_ended_begins_again_with_the_next_write() {
     }
 }
 
-/// Returns a look at this `second`, which finds this number of replicas, listed and stored.
-fn look(second: u64, replicas: u32) -> Look {
-    Look {
+/// Returns a poll of this `second`, which finds this number of replicas, listed and stored.
+fn poll(second: u64, replicas: u32) -> ReplicationPoll {
+    ReplicationPoll {
         at: Timestamp::default() + Duration::from_secs(second),
         listing: Some(Listing::simulated(replicas, replicas.into())),
         text: Some(if replicas == 0 { String::new() } else { format!("{replicas} - - - - -") }),
@@ -410,12 +410,12 @@ fn look(second: u64, replicas: u32) -> Look {
 }
 
 #[test]
-fn look_that_is_overtaken_by_a_later_one_changes_nothing() {
+fn poll_that_is_overtaken_by_a_later_one_changes_nothing() {
     for (earlier, later) in (0..9).map(|it| (it / 3, it % 3)) {
         let mut machine = Replicas::new(false);
-        machine.on_look(Confirm::AUTOMATIC, look(2, later));
+        machine.on_poll(Confirm::AUTOMATIC, poll(2, later));
         let needed = machine.remembered(Confirm::AUTOMATIC);
-        machine.on_look(Confirm::AUTOMATIC, look(1, earlier));
+        machine.on_poll(Confirm::AUTOMATIC, poll(1, earlier));
         assert_eq!(machine.remembered(Confirm::AUTOMATIC), needed, "{earlier}, {later}");
     }
 }
@@ -427,38 +427,38 @@ fn server_that_can_confirm_again_is_watched_for_replicas_again() {
         let mut machine = Replicas::new(false);
         machine.on_unable(can_repair, listing.as_ref(), Timestamp::default());
         machine.on_able();
-        machine.on_look(Confirm::AUTOMATIC, look(1, 0));
+        machine.on_poll(Confirm::AUTOMATIC, poll(1, 0));
         assert_eq!(machine.state(), Replication::Alone, "{listing:?}");
-        assert!(machine.is_look_due(look(2, 0).at), "{listing:?}");
+        assert!(machine.is_poll_due(poll(2, 0).at), "{listing:?}");
     }
 }
 
-/// Returns a look at a primary with this `term`, whose only replica was `tried` in vain at that second.
-fn look_at_laggard(second: u64, term: &str, tried: u64) -> Look {
+/// Returns a poll of a primary with this `term`, whose only replica was `tried` in vain at that second.
+fn poll_at_out_of_sync_replica(second: u64, term: &str, tried: u64) -> ReplicationPoll {
     let listing = Some(Listing { term: term.into(), ..Listing::simulated(1, 1) });
     let text = Some(format!("0 a - replica-1:6379 - - {}", tried * 1_000));
-    Look { listing, text, ..look(second, 1) }
+    ReplicationPoll { listing, text, ..poll(second, 1) }
 }
 
 #[test]
-fn try_of_a_laggard_counts_for_three_seconds_and_not_after_a_restart() {
+fn try_of_a_out_of_sync_replica_counts_for_three_seconds_and_not_after_a_restart() {
     for (second, term, counts) in [(12, "a", true), (13, "a", false), (12, "b", false)] {
         let mut number = Remembered::new(Confirm::AUTOMATIC);
-        let look = look_at_laggard(second, term, 10);
-        let now = look.at;
-        number.on_look(look, false);
+        let poll = poll_at_out_of_sync_replica(second, term, 10);
+        let now = poll.at;
+        number.on_poll(poll, false);
         if let Some(Request::Store { expected, text, .. }) = number.store(Confirm::AUTOMATIC) {
             number.on_store((expected.clone(), text), Some(expected), false, now);
         }
-        assert_eq!(number.has_just_tried_laggards(now), counts, "{second}, {term}");
+        assert_eq!(number.has_just_tried_out_of_sync(now), counts, "{second}, {term}");
     }
 }
 
 #[test]
 fn try_of_another_client_leaves_a_replica_that_only_the_copy_has() {
     let mut number = Remembered::new(Confirm::AUTOMATIC);
-    number.on_look(look_at_laggard(10, "a", 1), false);
+    number.on_poll(poll_at_out_of_sync_replica(10, "a", 1), false);
     number.on_wait(Evidence { acked: 1, is_timely: true, ..Evidence::default() });
-    number.on_look(look_at_laggard(20, "a", 19), false);
+    number.on_poll(poll_at_out_of_sync_replica(20, "a", 19), false);
     assert_eq!(number.record().map(Record::needed), Some(1));
 }

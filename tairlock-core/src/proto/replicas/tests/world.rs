@@ -264,7 +264,7 @@ impl World {
         let (now, primary) = (self.now, &self.primaries[of]);
         let link = |port, offset| Link { address: address(port), is_online: offset > 0, offset };
         let mut links: Vec<_> = primary.silent.iter().map(|it| link(it.0, it.1)).collect();
-        // The newest comes first, so that the order of a tie does not favour the members.
+        // The newest comes first, so that the order of a tie does not favour the in-sync replicas.
         for replica in self.replicas.iter().rev() {
             match replica.link {
                 Some((primary, ..)) if primary != of => {}

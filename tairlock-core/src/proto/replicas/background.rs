@@ -1,6 +1,6 @@
-//! [`Duties`]: when a client waits for the replicas in the background.
+//! [`BackgroundWaits`]: when a client waits for the replicas in the background.
 
-use super::{LOOK_INTERVAL, remembered::Remembered};
+use super::{POLL_INTERVAL, remembered::Remembered};
 use crate::time::Timestamp;
 
 /// The number of waits in a row without evidence, after which the task ends until the next write.
@@ -8,17 +8,17 @@ const MAX_FAILURES: u8 = 3;
 
 /// The next step of the background task of one record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Duty {
+pub enum BackgroundStep {
     /// It runs a wait [in the background](super::ReplicaWait::move_to_background).
     Wait,
     /// It asks again at this time.
     Sleep(Timestamp),
 }
 
-/// One wait a second watches a running clock, because time in which nobody does may not count. While
-/// the client writes, it counts replicas that are hidden or outnumber the clocks.
+/// One wait a second watches a running timer, because time in which nobody does may not count. While
+/// the client writes, it counts replicas that are hidden or outnumber the timers.
 #[derive(Debug, Default)]
-pub(super) struct Duties {
+pub(super) struct BackgroundWaits {
     has_task: bool,
     is_count_requested: bool,
     /// The earliest time of the next wait.
@@ -26,18 +26,18 @@ pub(super) struct Duties {
     failures: u8,
 }
 
-impl Duties {
+impl BackgroundWaits {
     /// Records a write at `now`, and returns whether the driver must start the task.
     pub(super) fn on_write(&mut self, number: &Remembered, now: Timestamp) -> bool {
         self.is_count_requested |=
             now >= self.next && number.accepted().is_some() && number.uncounted().is_some();
-        let has_duty = self.is_count_requested || number.misses_replica();
-        has_duty && !std::mem::replace(&mut self.has_task, true)
+        let is_needed = self.is_count_requested || number.misses_replica();
+        is_needed && !std::mem::replace(&mut self.has_task, true)
     }
 
     /// Records that a caller's wait has done the work of a watch, which would take its connection.
     pub(super) fn on_watched(&mut self, now: Timestamp) {
-        self.next = now + LOOK_INTERVAL * 2;
+        self.next = now + POLL_INTERVAL * 2;
     }
 
     /// Records that a wait in the background has brought evidence.
@@ -46,17 +46,17 @@ impl Duties {
     }
 
     /// Returns the task's next step. With `None`, the task ends.
-    pub(super) fn next(&mut self, number: &Remembered, now: Timestamp) -> Option<Duty> {
-        let has_duty = std::mem::take(&mut self.is_count_requested) || number.misses_replica();
-        if !has_duty || self.failures >= MAX_FAILURES {
+    pub(super) fn next(&mut self, number: &Remembered, now: Timestamp) -> Option<BackgroundStep> {
+        let is_needed = std::mem::take(&mut self.is_count_requested) || number.misses_replica();
+        if !is_needed || self.failures >= MAX_FAILURES {
             (self.has_task, self.failures) = (false, 0);
             return None;
         }
         if now < self.next {
-            return Some(Duty::Sleep(self.next));
+            return Some(BackgroundStep::Sleep(self.next));
         }
-        self.next = now + LOOK_INTERVAL;
+        self.next = now + POLL_INTERVAL;
         self.failures += 1;
-        Some(Duty::Wait)
+        Some(BackgroundStep::Wait)
     }
 }

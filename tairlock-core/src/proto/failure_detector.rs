@@ -1,4 +1,4 @@
-//! [`Witness`]: who can tell that a missing replica has not been promoted, and how many
+//! [`FailureDetector`]: who can tell that a missing replica has not been promoted, and how many
 //! acknowledgements a write then needs.
 
 use crate::{Confirm, error::shortfall::Shortfall};
@@ -8,13 +8,13 @@ use crate::{Confirm, error::shortfall::Shortfall};
 /// Without evidence: the only replica is promoted, the old primary has none left, and it confirms
 /// payments on its own that the new primary executes again.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Witness {
+pub enum FailureDetector {
     /// The sentinels, which [vouch](super::Vouching) for the primary.
     Sentinels,
     /// The other primaries of a cluster. A majority of them flags a node as failed, so a primary
     /// that is cut off cannot do that to the replica which is about to replace it.
     Cluster,
-    /// Only time, which the clocks of the remembered number measure.
+    /// Only time, which the timers of the remembered number measure.
     Period,
     /// There is none for this reason, and all replicas must acknowledge.
     Absent(Shortfall),
@@ -22,15 +22,15 @@ pub enum Witness {
 
 /// The answer of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Census {
+pub enum ClusterView {
     /// It has this number of replicas that are neither failed nor loading.
     Alive(u32),
     /// There is no answer, for this reason.
     Unknown(Shortfall),
 }
 
-impl Witness {
-    /// Chooses the witness of a server without sentinels. `is_node` is `None` if the server does
+impl FailureDetector {
+    /// Chooses the failure detector of a server without sentinels. `is_node` is `None` if the server does
     /// not say whether it is part of a cluster.
     ///
     /// A stated grace period never applies to a cluster, where a primary that is cut off stays reachable
@@ -54,8 +54,8 @@ impl Witness {
     /// Returns the acknowledgements that a write needs, and the reason for one that has fewer.
     /// `all` is the stated or the remembered number of replicas.
     ///
-    /// `connected` and `census` must be from after the write, which `acked` replicas have. Returns
-    /// `None` if it takes a census to tell. With fewer than all, sentinels must also vouch.
+    /// `connected` and `cluster_view` must be from after the write, which `acked` replicas have. Returns
+    /// `None` if it takes the cluster view to tell. With fewer than all, sentinels must also vouch.
     ///
     /// Each connected replica must acknowledge. Otherwise one that has just arrived would stand in
     /// for a silent one, which may have been promoted.
@@ -66,7 +66,7 @@ impl Witness {
         all: u32,
         acked: u32,
         connected: Option<u32>,
-        census: Option<&Census>,
+        cluster_view: Option<&ClusterView>,
     ) -> Option<(u32, Shortfall)> {
         let connected = match (self, connected) {
             (Self::Absent(reason), _) => return Some((all, reason.clone())),
@@ -81,13 +81,13 @@ impl Witness {
             Self::Sentinels => {
                 (connected.max(confirm.stated().is_some().into()), Shortfall::Replicas)
             }
-            Self::Cluster if acked < most => match census? {
-                Census::Unknown(reason) => (most, reason.clone()),
+            Self::Cluster if acked < most => match cluster_view? {
+                ClusterView::Unknown(reason) => (most, reason.clone()),
                 // The cluster still lists a replica that the default has given up.
-                Census::Alive(alive) if confirm.is_automatic() => {
+                ClusterView::Alive(alive) if confirm.is_automatic() => {
                     (most.min(*alive), Shortfall::UnflaggedReplica)
                 }
-                Census::Alive(alive) => (*alive, Shortfall::UnflaggedReplica),
+                ClusterView::Alive(alive) => (*alive, Shortfall::UnflaggedReplica),
             },
             _ => (most, Shortfall::Replicas),
         })
@@ -104,61 +104,72 @@ mod tests {
 
     #[test]
     fn grace_period_applies_only_to_a_direct_server_outside_a_cluster() {
-        for (confirm, is_proxy, is_node, witness) in [
-            (CONFIRM, false, Some(false), Witness::Period),
-            (CONFIRM, false, Some(true), Witness::Cluster),
-            (CONFIRM, true, Some(false), Witness::Absent(Proxy)),
-            (CONFIRM, false, None, Witness::Absent(HiddenReplication)),
-            (Confirm::degrading(2), false, Some(false), Witness::Absent(NoGracePeriod)),
-            (Confirm::connected_of(2), false, Some(true), Witness::Absent(NoSentinels)),
+        for (confirm, is_proxy, is_node, failure_detector) in [
+            (CONFIRM, false, Some(false), FailureDetector::Period),
+            (CONFIRM, false, Some(true), FailureDetector::Cluster),
+            (CONFIRM, true, Some(false), FailureDetector::Absent(Proxy)),
+            (CONFIRM, false, None, FailureDetector::Absent(HiddenReplication)),
+            (Confirm::degrading(2), false, Some(false), FailureDetector::Absent(NoGracePeriod)),
+            (Confirm::connected_of(2), false, Some(true), FailureDetector::Absent(NoSentinels)),
         ] {
-            assert_eq!(Witness::without_sentinels(confirm, is_proxy, is_node), witness);
+            assert_eq!(
+                FailureDetector::without_sentinels(confirm, is_proxy, is_node),
+                failure_detector
+            );
         }
     }
 
     #[test]
     fn fewer_than_all_replicas_need_evidence() {
         let automatic = Confirm::AUTOMATIC;
-        for (witness, confirm, acked, connected, census, demand) in [
-            (Witness::Sentinels, CONFIRM, 2, Some(3), None, Some((3, Replicas))),
-            (Witness::Sentinels, CONFIRM, 1, Some(1), None, Some((1, Replicas))),
-            (Witness::Sentinels, CONFIRM, 0, Some(0), None, Some((1, Replicas))),
-            (Witness::Sentinels, automatic, 0, Some(0), None, Some((0, Replicas))),
-            (Witness::Sentinels, CONFIRM, 1, None, None, Some((2, HiddenReplicas))),
-            (Witness::Cluster, CONFIRM, 2, Some(2), None, Some((2, Replicas))),
-            (Witness::Cluster, CONFIRM, 2, Some(3), None, None),
-            (Witness::Cluster, CONFIRM, 1, Some(1), None, None),
+        for (failure_detector, confirm, acked, connected, cluster_view, demand) in [
+            (FailureDetector::Sentinels, CONFIRM, 2, Some(3), None, Some((3, Replicas))),
+            (FailureDetector::Sentinels, CONFIRM, 1, Some(1), None, Some((1, Replicas))),
+            (FailureDetector::Sentinels, CONFIRM, 0, Some(0), None, Some((1, Replicas))),
+            (FailureDetector::Sentinels, automatic, 0, Some(0), None, Some((0, Replicas))),
+            (FailureDetector::Sentinels, CONFIRM, 1, None, None, Some((2, HiddenReplicas))),
+            (FailureDetector::Cluster, CONFIRM, 2, Some(2), None, Some((2, Replicas))),
+            (FailureDetector::Cluster, CONFIRM, 2, Some(3), None, None),
+            (FailureDetector::Cluster, CONFIRM, 1, Some(1), None, None),
             (
-                Witness::Cluster,
+                FailureDetector::Cluster,
                 CONFIRM,
                 0,
                 Some(0),
-                Some(Census::Alive(1)),
+                Some(ClusterView::Alive(1)),
                 Some((1, UnflaggedReplica)),
             ),
             (
-                Witness::Cluster,
+                FailureDetector::Cluster,
                 CONFIRM,
                 1,
                 Some(1),
-                Some(Census::Alive(3)),
+                Some(ClusterView::Alive(3)),
                 Some((3, UnflaggedReplica)),
             ),
             (
-                Witness::Cluster,
+                FailureDetector::Cluster,
                 automatic,
                 1,
                 Some(1),
-                Some(Census::Alive(3)),
+                Some(ClusterView::Alive(3)),
                 Some((2, UnflaggedReplica)),
             ),
-            (Witness::Cluster, CONFIRM, 0, Some(0), Some(Census::Unknown(Proxy)), Some((2, Proxy))),
-            (Witness::Period, automatic, 1, Some(1), None, Some((2, Replicas))),
-            (Witness::Period, automatic, 2, Some(3), None, Some((3, Replicas))),
-            (Witness::Period, CONFIRM, 0, None, None, Some((2, Replicas))),
+            (
+                FailureDetector::Cluster,
+                CONFIRM,
+                0,
+                Some(0),
+                Some(ClusterView::Unknown(Proxy)),
+                Some((2, Proxy)),
+            ),
+            (FailureDetector::Period, automatic, 1, Some(1), None, Some((2, Replicas))),
+            (FailureDetector::Period, automatic, 2, Some(3), None, Some((3, Replicas))),
+            (FailureDetector::Period, CONFIRM, 0, None, None, Some((2, Replicas))),
         ] {
-            let found = witness.demand(confirm, 2, acked, connected, census.as_ref());
-            assert_eq!(found, demand, "{witness:?}");
+            let found =
+                failure_detector.demand(confirm, 2, acked, connected, cluster_view.as_ref());
+            assert_eq!(found, demand, "{failure_detector:?}");
         }
     }
 }
