@@ -103,3 +103,13 @@ close() {
     printf '%d of %d steps failed\n' "$failed" "${#step_names[@]}"
     exit 1
 }
+
+# with_compiler RUSTC COMMAND…: conda-forge's compiler is older than the project's, so it gets the
+# parts of the standard library that have become stable since then as unstable features.
+with_compiler() {
+    if [ "$("$1" --version)" = "$(rustc --version)" ]; then
+        RUSTC=$1 "${@:2}"
+    else
+        RUSTC=$1 RUSTC_BOOTSTRAP=1 RUSTFLAGS="${RUSTFLAGS:-} -Zcrate-attr=feature(drop_guard,int_format_into)" "${@:2}"
+    fi
+}

@@ -13,6 +13,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
     future::poll_fn,
     mem,
+    mem::DropGuard,
     sync::{
         Arc, Mutex,
         atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst},
@@ -72,13 +73,8 @@ impl CallScope {
 
     /// Runs one poll of the work, or its drop.
     pub fn during<T>(&self, poll: impl FnOnce() -> T) -> T {
-        struct Restore(Option<CallScope>);
-        impl Drop for Restore {
-            fn drop(&mut self) {
-                _ = CURRENT.try_with(|it| it.replace(self.0.take()));
-            }
-        }
-        let _restore = CURRENT.try_with(|it| Restore(it.replace(Some(self.clone()))));
+        let outer = CURRENT.try_with(|it| it.replace(Some(self.clone()))).ok().flatten();
+        let _restore = DropGuard::new(outer, |outer| _ = CURRENT.try_with(|it| it.replace(outer)));
         poll()
     }
 }

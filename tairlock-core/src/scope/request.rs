@@ -1,6 +1,6 @@
 //! The stage of the idempotent request that is being polled, which decides how long its locks wait.
 
-use std::cell::Cell;
+use std::{cell::Cell, mem::DropGuard};
 
 thread_local! {
     static STAGE: Cell<Stage> = const { Cell::new(Stage::Outside) };
@@ -30,13 +30,7 @@ impl Stage {
 
     /// Runs one `poll` of a request in this stage. Also returns the stage in which it has ended.
     pub fn during<T>(self, poll: impl FnOnce() -> T) -> (T, Self) {
-        struct Restore(Stage);
-        impl Drop for Restore {
-            fn drop(&mut self) {
-                STAGE.set(self.0);
-            }
-        }
-        let _restore = Restore(STAGE.replace(self));
+        let _restore = DropGuard::new(STAGE.replace(self), |outer| STAGE.set(outer));
         (poll(), STAGE.get())
     }
 

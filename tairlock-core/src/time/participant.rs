@@ -4,6 +4,7 @@ use std::{
     cell::RefCell,
     fmt,
     future::Future,
+    mem::DropGuard,
     pin::Pin,
     sync::{Arc, Mutex},
     task::{Context, Poll, Wake, Waker},
@@ -132,14 +133,8 @@ impl Participant {
 
     /// Runs it on this thread. It rests during [`VirtualClock::wait`].
     pub(super) fn run_blocking<T>(&self, run: impl FnOnce() -> T) -> T {
-        struct Entered;
-        impl Drop for Entered {
-            fn drop(&mut self) {
-                _ = BLOCKING_CALLS.with_borrow_mut(Vec::pop);
-            }
-        }
         BLOCKING_CALLS.with_borrow_mut(|calls| calls.push(Arc::clone(&self.0)));
-        let _entered = Entered;
+        let _entered = DropGuard::new((), |()| _ = BLOCKING_CALLS.with_borrow_mut(Vec::pop));
         run()
     }
 

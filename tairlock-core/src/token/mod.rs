@@ -3,6 +3,7 @@
 pub mod permits;
 pub(crate) mod random;
 
+use core::fmt::NumBuffer;
 use std::{
     fmt,
     hash::{Hash, Hasher},
@@ -50,8 +51,8 @@ impl Token {
         let uuid = random.map_or_else(random::uuid, uuid::Builder::into_uuid);
         uuid.hyphenated().encode_lower(&mut unique);
         let Some(label) = &label.0 else { return Self::from_bytes(unique) };
-        let mut digits = itoa::Buffer::new();
-        let ms = digits.format(clock.unix_micros() / 1_000);
+        let mut digits = NumBuffer::new();
+        let ms = (clock.unix_micros() / 1_000).format_into(&mut digits);
         let (mut bytes, mut len) = ([0; Self::MAX_LEN], 0);
         for part in [label.as_bytes(), b"@", ms.as_bytes(), b"/", &unique] {
             bytes[len..][..part.len()].copy_from_slice(part);

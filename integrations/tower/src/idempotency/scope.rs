@@ -15,8 +15,7 @@ pub enum Scoped {}
     message = "the idempotency layer has no scope, so one user could get another's response",
     label = "choose a scope for this layer",
     note = "add `.scope(|request| …)`, which returns the authenticated account, or \
-            `.global_scope()` if callers may see each other's responses",
-    note = "`.compare_authorization()` is what a layer without a scope did before 0.2.0"
+            `.global_scope()` if callers may see each other's responses"
 )]
 pub trait HasScope: Clone {}
 
