@@ -11,7 +11,7 @@ use super::{
 
 /// The async driver under async-std.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct AsyncStdDriver;
+pub(super) struct AsyncStdDriver;
 
 impl Driver for AsyncStdDriver {
     fn name(&self) -> &'static str {

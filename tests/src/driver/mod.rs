@@ -61,15 +61,22 @@ use deployed;
 use crate::test_server::{Endpoint, TestServer};
 
 /// Declares the drivers: a module each, [`all`] of them, and `for_each_driver!`. The first argument is a
-/// dollar sign, for the macro that this one defines.
+/// dollar sign, for the macro that this one defines. That leaves out async-std, which runs on smol's
+/// adapter, so only the conformance suite has it.
 macro_rules! drivers {
     ($d:tt $($(#[$with:meta])* $module:ident: $Driver:ident,)*) => {
         $($(#[$with])* mod $module; $(#[$with])* pub use $module::$Driver;)*
+        #[cfg(feature = "async-std")]
+        mod async_std;
 
         /// Every driver, each in a runtime of its own.
         #[must_use]
         pub fn all() -> Vec<Arc<dyn Driver>> {
-            let all: &[Arc<dyn Driver>] = &[$($(#[$with])* Arc::new($Driver::default()),)*];
+            let all: &[Arc<dyn Driver>] = &[
+                $($(#[$with])* Arc::new($Driver::default()),)*
+                #[cfg(feature = "async-std")]
+                Arc::new(async_std::AsyncStdDriver::default()),
+            ];
             all.to_vec()
         }
 
@@ -91,7 +98,6 @@ macro_rules! drivers {
 drivers! { $
     #[cfg(feature = "tokio")] tokio: TokioDriver,
     #[cfg(feature = "smol")] smol: SmolDriver,
-    #[cfg(feature = "async-std")] async_std: AsyncStdDriver,
     blocking: BlockingDriver,
 }
 

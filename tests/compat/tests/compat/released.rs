@@ -33,12 +33,7 @@ pub(crate) fn build(revision: &str, program: &str) -> PathBuf {
     }
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(revision);
     fs::create_dir_all(folder.join("release")).expect("a folder");
-    output(
-        Command::new("cp")
-            .args(["-Rp", "src", "network", "troubles"])
-            .arg(&folder)
-            .current_dir(here),
-    );
+    output(Command::new("cp").args(["-Rp", "src", "network"]).arg(&folder).current_dir(here));
     // The files get the time of their commit, so cargo builds them once.
     let mut archive =
         git().args(["archive", revision]).stdout(Stdio::piped()).spawn().expect("git");

@@ -2,9 +2,9 @@
 //!
 //! These are the rows of quorums and executors. `tests/search` plays the others, with the real connections.
 
-#[path = "../../../compat/troubles/asynchronous.rs"]
-mod asynchronous;
-#[path = "../../../compat/troubles/table.rs"]
+#[path = "../../troubles/calls.rs"]
+mod calls;
+#[path = "../../troubles/table.rs"]
 mod table;
 
 use table::{CLIENTS, END, ONSET, Row, Trouble, Work, ms};
@@ -53,7 +53,7 @@ async fn play(trouble: Trouble, replica: Replica) -> Row {
     let (mut ends, mut row) = (Vec::new(), Row::default());
     for (at, work, number) in trouble.calls(quorum.is_some()) {
         let (machine, (sender, end)) = (&machines[(number % CLIENTS) as usize], oneshot::channel());
-        let call = asynchronous::calls::make(machine.client.clone(), work, number, trouble.wait());
+        let call = calls::make(machine.client.clone(), work, number, trouble.wait());
         machine.spawn(async move {
             sleep_until(at).await;
             _ = sender.send(call.await);

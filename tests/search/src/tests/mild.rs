@@ -5,7 +5,7 @@ use tairlock::Confirm;
 use tairlock_offline::world::{now, simulate, sleep, sleep_until, spawn};
 
 use super::{
-    asynchronous::calls,
+    calls,
     table::{CLIENTS, END, ONSET, Row, Trouble},
 };
 use crate::{

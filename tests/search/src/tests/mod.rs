@@ -1,7 +1,7 @@
 //! Fixed cases on the network of the search.
 
-#[path = "../../../compat/troubles/asynchronous.rs"]
-mod asynchronous;
+#[path = "../../../offline/troubles/calls.rs"]
+mod calls;
 mod confirmation;
 mod defaults;
 mod laws;
@@ -10,7 +10,7 @@ mod mild;
 mod pool;
 mod quorum;
 mod rates;
-#[path = "../../../compat/troubles/table.rs"]
+#[path = "../../../offline/troubles/table.rs"]
 mod table;
 mod waiters;
 

@@ -1,4 +1,4 @@
-//! The table of mild troubles: its rows, its columns and its judge. The simulation and real servers share it.
+//! The table of mild troubles: its rows, its columns and its judge. The simulation and the search share it.
 #![allow(dead_code, reason = "the runner, its workers and the simulation each use a part")]
 
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
