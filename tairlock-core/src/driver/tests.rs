@@ -69,7 +69,8 @@ fn no_runtime() -> BackendError {
 struct Server(fn(&Op) -> Reply);
 
 impl Connection for Server {
-    fn execute<'a>(&'a self, op: &'a Op, _: Call, _: Duration) -> BoxFuture<'a, Reply> {
+    fn execute<'a>(&'a self, op: &'a Op, _: Call, timeout: Duration) -> BoxFuture<'a, Reply> {
+        LAST_TIMEOUT.set(timeout);
         Box::pin(ready(self.0(op)))
     }
 }
@@ -234,6 +235,7 @@ fn large_record_is_not_sent_again_after_an_unknown_error() {
 }
 
 thread_local!(static REPLIES: RefCell<VecDeque<Reply>> = RefCell::default());
+thread_local!(static LAST_TIMEOUT: Cell<Duration> = const { Cell::new(Duration::ZERO) });
 thread_local!(static SENT: RefCell<Vec<Op>> = RefCell::default());
 
 /// Returns the output of `call` on a server with these `replies`, and the operations that it has sent.
@@ -283,6 +285,14 @@ fn request_is_repeated_once_if_safe_and_in_time() {
         assert_eq!(attempts(Duration::ZERO, true), 1, "{error}");
         assert_eq!(release(&replies).1.len(), if_idempotent, "{error}");
     }
+}
+
+#[test]
+fn second_attempt_gets_only_the_rest_of_the_timeout() {
+    let (replies, timeout) = ([Err(refused()), Err(refused())], ClientOptions::default().timeouts.response);
+    let is_rest = || !LAST_TIMEOUT.get().is_zero() && LAST_TIMEOUT.get() < timeout;
+    assert!(inspect(&replies, timeout, true).1.len() == 2 && is_rest());
+    assert!(release(&replies).1.len() == 2 && is_rest());
 }
 
 #[test]

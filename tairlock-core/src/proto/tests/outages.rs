@@ -1,4 +1,4 @@
-//! Tests of the time that a call takes while its server is silent or gone, and of connections that broke while idle.
+//! Tests of the time that a call takes while its server is silent or gone.
 
 use super::{lease_manager::Leases, *};
 use crate::{ReleaseOutcome, options::HoldLimits};
@@ -50,27 +50,6 @@ fn late_grant_at_the_end_is_released_in_the_background() {
     machine.handle(Event::Reply(id, Ok(Response::Granted)), at(1_000));
     assert!(matches!(machine.poll(at(1_000)), Step::Done(AcquireOutcome::Failed(_))));
     assert_eq!(machine.orphaned_tokens(), [token("me")]);
-}
-
-#[test]
-fn single_request_ends_within_one_timeout() {
-    for kind in [BackendErrorKind::Unreachable, BackendErrorKind::Timeout] {
-        let mut machine = SingleRequest::new(Op::Inspect(key()), LIMIT, true);
-        let (mut now, mut sent) = (at(0), 0);
-        let ended = loop {
-            match machine.poll(now) {
-                Step::Send { id, timeout, .. } => {
-                    sent += 1;
-                    // The first attempt finds a dead connection after a while.
-                    now = now + if sent == 1 { timeout / 2 } else { timeout };
-                    machine.handle(Event::Reply(id, Err(BackendError::new(kind, "gone"))), now);
-                }
-                Step::Wait(until) => now = until,
-                Step::Done(_) => break now,
-            }
-        };
-        assert!(ended <= at(0) + LIMIT, "{:?}", ended.since(at(0)));
-    }
 }
 
 /// On a quorum, a renewal has acquired the lock again on a member that had lost it.
