@@ -2,10 +2,10 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use tairlock_sync::After;
-use tairlock_tests::server::Server;
+use tairlock_sync::{After, Client};
+use tairlock_tests::{HANG_TIMEOUT, server::Server};
 
-use crate::fixtures::{Cli, TAIRLOCK, patient};
+use crate::fixtures::{Cli, TAIRLOCK};
 
 /// Returns the commands in the guide's blocks of text, with the output that it shows.
 fn documented(page: &str) -> Vec<(&str, &str)> {
@@ -54,7 +54,12 @@ fn guide_shows_the_real_output() {
         cli.queue(&["pdf", "--permits", "2", "--take", "2", "--label", "audit"]),
     ];
 
-    let client = patient(&server).build().expect("a client");
+    let client = Client::builder()
+        .url(server.url())
+        .connect_timeout(HANG_TIMEOUT)
+        .response_timeout(HANG_TIMEOUT)
+        .build()
+        .expect("a client");
     client.versioned::<u32>("seat:2").create(&1).expect("a write");
 
     let commands = documented(&page);

@@ -220,7 +220,10 @@ pub(super) fn only_the_chosen_calls_set_an_expiry(context: ValueContext<'_>) {
         ] {
             let value = with(after);
             let write = |way, new: &[u8], version| {
-                let mut change = |bytes: &mut Vec<u8>| Ok(new.clone_into(bytes));
+                let mut change = |bytes: &mut Vec<u8>| {
+                    new.clone_into(bytes);
+                    Ok(())
+                };
                 match (way, version) {
                     (0, _) => value.update_or(new, &mut change),
                     (1, _) => value.overwrite(new).map(drop),

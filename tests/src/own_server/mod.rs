@@ -19,7 +19,7 @@ use tairlock::{BackendErrorKind, Confirm, Key};
 use tairlock_core::{
     client::url_options::UrlOptions,
     dialect::{
-        Command, Reply, ping, {LookForm, RecordPlace},
+        Command, Reply, ping, {PollForm, RecordPlace},
     },
     driver::redis::{
         deployment::{Deployment, Environment},
@@ -159,7 +159,7 @@ impl OwnServer {
         for prefix in &prefixes {
             for slot in slots.iter().copied().map(Some).chain([None]) {
                 let read = RecordPlace::new(prefix, slot, Confirm::none())
-                    .query(LookForm::Short, false)
+                    .query(PollForm::Short, false)
                     .remove(0);
                 let key = read.args().nth(3).expect("the key of the script");
                 self.delete(key, &[key])?;

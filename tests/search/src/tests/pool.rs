@@ -14,6 +14,11 @@ use crate::{
 
 const WRITES: u32 = 20;
 
+const fn add(count: &mut i64) -> Result<(), Error> {
+    *count += 1;
+    Ok(())
+}
+
 /// Returns a client all of whose connections wait for a paused replica, and one that needs no replica.
 async fn crowded_pool() -> (Client, Client) {
     Servers::start(0, 1, 1);
@@ -252,10 +257,10 @@ fn replaced_primary_confirms_no_update_on_the_connection_that_was_kept() {
             sleep(ms(200_000)).await;
             with(|it| it.promote().map(|node| it.move_address(node)));
             sleep(ms(idle)).await;
-            let added = count(&client).update(|it| Ok::<_, Error>(*it += 1)).await;
+            let added = count(&client).update(add).await;
             let found = count(&Setup::PLAIN.connect(1).await).read().await.unwrap().unwrap();
             assert!(added.is_err() || found.value == 1, "{replicas} replicas, {idle} ms");
-            let again = count(&client).update(|it| Ok::<_, Error>(*it += 1)).await;
+            let again = count(&client).update(add).await;
             again.expect("the client has moved");
         });
     }

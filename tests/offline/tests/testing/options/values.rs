@@ -178,7 +178,10 @@ async fn chosen_calls_set_the_expiry_under_a_guard_and_after_a_lost_reply() {
             let (value, guard) =
                 (value.expire(after), call!(store.client().lock("g").acquire()).unwrap());
             let guarded = Values::new(value.clone()).guarded_by(guard.lease());
-            let change = |n: &mut i64| Ok::<_, Error>(*n = new);
+            let change = |n: &mut i64| {
+                *n = new;
+                Ok::<_, Error>(())
+            };
             store.inject(Fault::disconnected().during(Operation::Write));
             match way {
                 0 => run!(store, value.update(change)).unwrap(),

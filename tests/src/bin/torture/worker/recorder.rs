@@ -53,15 +53,15 @@ impl Recorder for PanickingRecorder {
     fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
 
     fn register_counter(&self, _: &Key, _: &Metadata<'_>) -> Counter {
-        Counter::from_arc(Arc::clone(&self.0))
+        Counter::from_arc(Arc::<Instrument>::clone(&self.0))
     }
 
     fn register_gauge(&self, _: &Key, _: &Metadata<'_>) -> Gauge {
-        Gauge::from_arc(Arc::clone(&self.0))
+        Gauge::from_arc(Arc::<Instrument>::clone(&self.0))
     }
 
     fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
-        Histogram::from_arc(Arc::clone(&self.0))
+        Histogram::from_arc(Arc::<Instrument>::clone(&self.0))
     }
 }
 

@@ -21,7 +21,7 @@ impl Recorder for Overdue {
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
         match key.name() {
             "payments_overdue_total" => {
-                Counter::from_arc(Arc::clone(self.0.get_or_init(Arc::default)))
+                Counter::from_arc(Arc::<AtomicU64>::clone(self.0.get_or_init(Arc::default)))
             }
             _ => Counter::noop(),
         }

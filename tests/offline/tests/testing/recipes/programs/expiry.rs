@@ -8,7 +8,7 @@ use tairlock::{After, default_client, optimistic_retry};
 
 use crate::{
     recipes::{
-        ordinary::{Caller, Errors, Event::*, assert_row, outside},
+        ordinary::{Caller, Event::*, assert_row, outside},
         pass,
     },
     secs,
@@ -87,11 +87,12 @@ where
 }
 
 /// A story that an error interrupts is told anew, with the next id.
-fn assert_story<F>(errors: &Errors, story: impl Fn(u32) -> F)
+fn assert_story<F>(story: impl Fn(u32) -> F)
 where
     F: Future<Output = Result<bool>> + Send + 'static,
 {
-    assert_row(errors, async |fleet| {
+    // The first write creates its value, so nothing settles a reply that is lost for long.
+    assert_row(&[(&[Outage, Pause, Failover], "1 MaybeCommitted")], async |fleet| {
         fleet.usual_jobs = 1;
         let next_id = Cell::new(0);
         let tell = |job| {
@@ -102,14 +103,9 @@ where
     });
 }
 
-/// The first write creates its value, so nothing settles a reply that is lost for long.
-const USUAL: &Errors = &[(&[Outage, Failover], "1 MaybeCommitted")];
-/// A later write is also the first to miss the replica.
-const WITH_PAUSE: &Errors = &[(&[Outage, Pause, Failover], "1 MaybeCommitted")];
-
 #[test]
 fn sold_seat_survives_a_refused_hold() {
-    assert_story(WITH_PAUSE, async |id| {
+    assert_story(async |id| {
         let is_sold = hold(id, BUYER).await? && sell(id, BUYER).await?;
         Ok(is_sold && !hold(id, RIVAL).await? && lasts(id).await?)
     });
@@ -117,7 +113,7 @@ fn sold_seat_survives_a_refused_hold() {
 
 #[test]
 fn sold_seat_survives_the_return_of_its_buyer() {
-    assert_story(WITH_PAUSE, async |id| {
+    assert_story(async |id| {
         let is_sold = hold(id, BUYER).await? && sell(id, BUYER).await?;
         Ok(is_sold && hold(id, BUYER).await? && lasts(id).await?)
     });
@@ -125,7 +121,7 @@ fn sold_seat_survives_the_return_of_its_buyer() {
 
 #[test]
 fn sold_seat_survives_a_rival_who_keeps_asking() {
-    assert_story(WITH_PAUSE, async |id| {
+    assert_story(async |id| {
         let is_sold = hold(id, BUYER).await? && sell(id, BUYER).await?;
         Ok(is_sold && successes(3, 130, |_| hold(id, RIVAL)).await? == 0)
     });
@@ -133,21 +129,21 @@ fn sold_seat_survives_a_rival_who_keeps_asking() {
 
 #[test]
 fn hold_ends_although_others_keep_trying() {
-    assert_story(WITH_PAUSE, async |id| {
+    assert_story(async |id| {
         Ok(hold(id, BUYER).await? && successes(6, 30, |_| hold(id, RIVAL)).await? > 0)
     });
 }
 
 #[test]
 fn hold_ends_after_a_refused_sale() {
-    assert_story(WITH_PAUSE, async |id| {
+    assert_story(async |id| {
         Ok(hold(id, BUYER).await? && !sell(id, RIVAL).await? && !lasts(id).await?)
     });
 }
 
 #[test]
 fn sale_that_changes_no_data_lasts() {
-    assert_story(WITH_PAUSE, async |id| {
+    assert_story(async |id| {
         hold(id, BUYER).await?;
         sell_unmarked(id, BUYER).await?;
         lasts(id).await
@@ -156,7 +152,7 @@ fn sale_that_changes_no_data_lasts() {
 
 #[test]
 fn touched_session_slides() {
-    assert_story(WITH_PAUSE, async |id| {
+    assert_story(async |id| {
         let session = default_client()?.versioned::<u32>(format!("{{shop}}:{id}"));
         session.expire(After::Access(secs(120))).create(&BUYER).await?;
         let is_known = move |_| async move { Ok(touch(id).await? == BUYER) };
@@ -166,29 +162,27 @@ fn touched_session_slides() {
 
 #[test]
 fn fixed_window_ends_for_an_eager_caller() {
-    assert_story(WITH_PAUSE, async |id| Ok(successes(18, 10, |_| admit(id)).await? == 8));
+    assert_story(async |id| Ok(successes(18, 10, |_| admit(id)).await? == 8));
 }
 
 #[test]
 fn fixed_window_admits_a_slow_caller() {
-    assert_story(WITH_PAUSE, async |id| Ok(successes(6, 50, |_| admit(id)).await? == 6));
+    assert_story(async |id| Ok(successes(6, 50, |_| admit(id)).await? == 6));
 }
 
 #[test]
 fn fixed_window_never_locks_a_steady_customer_out() {
-    assert_story(WITH_PAUSE, async |id| Ok(successes(15, 25, |_| admit(id)).await? == 12));
+    assert_story(async |id| Ok(successes(15, 25, |_| admit(id)).await? == 12));
 }
 
 #[test]
 fn sliding_window_admits_its_rate() {
-    assert_story(WITH_PAUSE, async |id| {
-        Ok(successes(24, 12, |now| admit_sliding(id, now)).await? == 12)
-    });
+    assert_story(async |id| Ok(successes(24, 12, |now| admit_sliding(id, now)).await? == 12));
 }
 
 #[test]
 fn price_that_a_cart_only_reads_stays() {
-    assert_story(WITH_PAUSE, async |id| {
+    assert_story(async |id| {
         default_client()?.versioned::<u32>(format!("{{shop}}:{id}")).create(&250).await?;
         add_to_cart(id).await?;
         lasts(id).await
