@@ -1,20 +1,21 @@
 //! `tairlock bench`: what a lock costs on this server, beside the bare commands.
 
-mod bare;
 mod chart;
 mod measurement;
 
 use std::{sync::Arc, time::Duration};
 
+use anyhow::bail;
+use redis::{Cmd, ExistenceCheck, SetExpiry, SetOptions, aio::MultiplexedConnection};
 use tairlock::Client;
+use tairlock_core::dialect::{Reply, key_state};
 
+use self::measurement::{Measurement, measure};
 use crate::{
     arguments::{BenchArguments, TargetArguments},
-    deployment::{Deployment, connect},
+    deployment::{Deployment, NodeConnection, connect},
     output::{Progress, Table, print, print_json},
 };
-use bare::BareLock;
-use measurement::{Measurement, measure};
 
 /// A number of tasks, on the same lock or on one each.
 struct Workload {
@@ -122,4 +123,46 @@ async fn with_bare_commands(
         }
     });
     measure(workload.name, "SET NX, DEL", time, tasks).await
+}
+
+/// A lock by `SET NX` and `DEL`.
+#[derive(Clone)]
+pub(super) struct BareLock {
+    connection: MultiplexedConnection,
+    acquire: Cmd,
+    release: Cmd,
+}
+
+/// The pause of a waiter between two attempts.
+const PAUSE: Duration = Duration::from_millis(1);
+
+impl BareLock {
+    /// Creates the lock on that of `nodes` which serves `key`.
+    pub(super) async fn new(
+        nodes: &[NodeConnection],
+        key: String,
+        ttl: Duration,
+    ) -> anyhow::Result<Self> {
+        let ttl = ttl.as_millis().try_into()?;
+        let options = SetOptions::default()
+            .conditional_set(ExistenceCheck::NX)
+            .with_expiration(SetExpiry::PX(ttl));
+        for node in nodes {
+            let replies = node.clone().send(&key_state(key.as_bytes()).into()).await?;
+            if !matches!(replies.first(), Some(Reply::Error(_)) | None) {
+                let acquire = Cmd::set_options(&key, "bench", options);
+                let release = Cmd::del(&key);
+                return Ok(Self { connection: node.connection(), acquire, release });
+            }
+        }
+        bail!("no server serves the key {key:?}")
+    }
+
+    /// Acquires the lock, and releases it.
+    pub(super) async fn pair(mut self) -> anyhow::Result<()> {
+        while self.acquire.query_async::<Option<String>>(&mut self.connection).await?.is_none() {
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok(self.release.query_async::<()>(&mut self.connection).await?)
+    }
 }

@@ -7,7 +7,6 @@ mod once;
 mod progress;
 mod table;
 mod text;
-mod value;
 
 use std::{
     env,
@@ -23,8 +22,8 @@ pub(crate) use lock::{LockRecord, names};
 pub(crate) use once::{OnceState, OnceSummary};
 pub(crate) use progress::Progress;
 pub(crate) use table::Table;
+pub(crate) use text::Content;
 pub(crate) use text::{duration, key_field, millis, shown};
-pub(crate) use value::Content;
 
 /// Whether a write has found that the reader of the standard output is gone.
 static IS_CLOSED: AtomicBool = AtomicBool::new(false);

@@ -9,8 +9,7 @@ use tairlock_tower::idempotency::RequestStatus;
 
 use super::{
     table::Table,
-    text::{millis, shown, timestamp},
-    value::Content,
+    text::{Content, millis, shown, timestamp},
 };
 
 /// The state of work that has a record.

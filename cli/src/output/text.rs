@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use tairlock_core::key::escape::{Escaped, is_invisible};
 
 /// Returns a key, a label or another foreign text as a terminal may show it.
@@ -56,4 +56,36 @@ pub(super) fn timestamp(time: SystemTime) -> Option<String> {
     const YEAR_10000: Duration = Duration::from_secs(253_402_300_800);
     let is_valid = time.duration_since(UNIX_EPOCH).is_ok_and(|since| since < YEAR_10000);
     is_valid.then(|| humantime::format_rfc3339_seconds(time).to_string())
+}
+
+/// The number of characters of a value that a sentence shows.
+const PREVIEW: usize = 200;
+
+/// Stored bytes. In JSON they are a string if they are UTF-8, and otherwise an array of numbers.
+#[derive(Debug)]
+pub(crate) struct Content(pub(crate) Vec<u8>);
+
+impl Content {
+    /// Returns the bytes as a terminal may show them.
+    pub(crate) fn text(&self) -> String {
+        str::from_utf8(&self.0).map_or_else(|_| shown(&self.0), visible)
+    }
+
+    /// Returns the beginning of [`text`](Self::text).
+    pub(super) fn preview(&self) -> String {
+        let text = self.text();
+        match text.char_indices().nth(PREVIEW) {
+            Some((end, _)) => format!("{}… ({} bytes)", &text[..end], self.0.len()),
+            None => text,
+        }
+    }
+}
+
+impl Serialize for Content {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match str::from_utf8(&self.0) {
+            Ok(text) => serializer.serialize_str(text),
+            Err(_) => serializer.serialize_bytes(&self.0),
+        }
+    }
 }

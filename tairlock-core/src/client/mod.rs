@@ -9,4 +9,3 @@ pub mod state;
 #[cfg(test)]
 mod tests;
 pub mod url_options;
-mod writes;

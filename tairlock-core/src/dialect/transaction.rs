@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     BackendError, BackendErrorKind, LossReason,
-    error::cause::Cause,
+    error::kind::Cause,
     op::Response,
     value::{
         MAX_VALUES, NewValue, Part, StoredValue, Transaction, ValueAction, WriteId, expiry_unstated,

@@ -289,7 +289,8 @@ fn request_is_repeated_once_if_safe_and_in_time() {
 
 #[test]
 fn second_attempt_gets_only_the_rest_of_the_timeout() {
-    let (replies, timeout) = ([Err(refused()), Err(refused())], ClientOptions::default().timeouts.response);
+    let (replies, timeout) =
+        ([Err(refused()), Err(refused())], ClientOptions::default().timeouts.response);
     let is_rest = || !LAST_TIMEOUT.get().is_zero() && LAST_TIMEOUT.get() < timeout;
     assert!(inspect(&replies, timeout, true).1.len() == 2 && is_rest());
     assert!(release(&replies).1.len() == 2 && is_rest());

@@ -2,7 +2,7 @@
 
 use super::{
     backend::*,
-    cause::{Cause, Denied},
+    kind::{Cause, Denied},
 };
 
 #[test]

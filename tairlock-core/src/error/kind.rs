@@ -1,4 +1,6 @@
-//! [`BackendErrorKind`]: the causes of errors of servers and of the network.
+//! What an error of a server or of the network says as data: its [`BackendErrorKind`] and its [`Cause`].
+
+use std::time::Duration;
 
 /// The kind of a [`BackendError`](crate::BackendError).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -36,4 +38,76 @@ pub enum BackendErrorKind {
     UnexpectedReply,
     /// Any other error of the server; the text names it. An error that tairlock does not know is ambiguous.
     Server,
+}
+
+/// The cause of an error, where the kind is too coarse for a decision or a remedy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The server is a replica, or is disabled, as Tair is in a switchover.
+    Replica,
+    /// A replica has refused to wait for replicas.
+    WaitOnReplica,
+    /// The server has fewer replicas than `min-replicas-to-write`.
+    TooFewReplicas,
+    /// The server refuses writes, because it cannot save its data.
+    CannotSave,
+    /// A grant has found a lock free that the server may have evicted or lost in a restart, and that
+    /// doubt has this time `left`. With `is_watch`, it is only that of a new client.
+    MayBeHeld { left: Duration, is_watch: bool },
+    /// The server has no append-only file to wait for.
+    NoAppendOnly,
+    /// The node `to` serves the slot, or will do so when it has moved.
+    Redirect { slot: u16, to: String, is_moving: bool },
+    /// The slot is moving, so the node refuses a command on several keys.
+    TryAgain,
+    /// The cluster does not serve the slot.
+    ClusterDown,
+    /// The keys are in different slots.
+    CrossSlot,
+    /// The server is no node of a cluster.
+    NoCluster,
+    /// The user lacks a permission. A script may have written before that.
+    Denied { what: Denied, is_in_script: bool },
+    /// The server asks for a password.
+    PasswordMissing,
+    /// The server has no password, and has got one.
+    PasswordUnwanted,
+    /// The server is at its limit of clients.
+    TooManyClients,
+    /// The server has no password, so it admits only local clients.
+    ProtectedMode,
+    /// Tair does not admit the client's IP address.
+    NotWhitelisted,
+    /// The server has fewer databases.
+    NoDatabase,
+    /// The server lacks the script that was called by its digest.
+    NoScript,
+    /// Tair's proxy has refused a script for its text.
+    ScriptCheck,
+    /// The server has scripts switched off.
+    ScriptingOff,
+    /// The server runs scripts, but forbids a command that this one calls.
+    ForbiddenInScript,
+    /// The server runs scripts, but lacks a command that this one calls.
+    UnknownInScript,
+    /// The server lacks the command with this name.
+    UnknownCommand(String),
+    /// The server does not know an option of the command.
+    Syntax,
+    /// The command does not apply to the type of its key.
+    WrongType,
+    /// The key holds something that is no versioned value under any command set.
+    ForeignType,
+    /// A TairString has another version.
+    StaleVersion,
+    /// A host has reported its limit on sizes.
+    TooLarge,
+}
+
+/// What a user may not use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Denied {
+    Command,
+    Key,
+    Other,
 }

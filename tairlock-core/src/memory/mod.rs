@@ -4,10 +4,11 @@
 
 use foldhash::HashMap;
 
+use self::{channels::Channels, permits::Holders, queue::Waiters, tracking::Tracking};
 use crate::{
     BackendError, Key, LockKind, Token, Ttl,
     error::backend::BackendErrorKind,
-    key::slot::fence_key,
+    key::{pattern::matches, slot::fence_key},
     op::{KeyState, Op, Renewal, Response},
     time::Timestamp,
     value::{FencedValue, StoredValue},
@@ -15,7 +16,6 @@ use crate::{
 
 mod channels;
 mod fences;
-mod listing;
 mod permits;
 mod queue;
 mod shared;
@@ -25,11 +25,7 @@ mod tracking;
 mod transaction;
 mod values;
 
-use channels::Channels;
-use permits::Holders;
-use queue::Waiters;
 pub use shared::{ChannelSubscription, SharedStore, Subscription};
-use tracking::Tracking;
 
 /// The number of operations between sweeps of expired keys. Keys that are used once do not accumulate.
 const SWEEP_EVERY: u64 = 4096;
@@ -345,4 +341,19 @@ const fn granted(fence: Option<u64>, already_held: bool) -> Response {
 
 fn out_of_memory() -> BackendError {
     BackendError::new(BackendErrorKind::OutOfMemory, "the store is full")
+}
+
+impl Store {
+    /// Returns the keys that match `pattern` and whose values begin with `head`, in order.
+    pub(crate) fn matching(&self, pattern: &[u8], head: &str, now: Timestamp) -> Vec<Key> {
+        let has_head = |value: &Value| match value {
+            Value::Versioned(stored) => stored.value.starts_with(head.as_bytes()),
+            _ => head.is_empty(),
+        };
+        let stored = self.keys.iter().filter(|(_, it)| now < it.expires && has_head(&it.value));
+        let matching = stored.map(|(key, _)| key).filter(|key| matches(pattern, key.as_bytes()));
+        let mut keys: Vec<_> = matching.cloned().collect();
+        keys.sort_unstable_by(|left, right| left.as_bytes().cmp(right.as_bytes()));
+        keys
+    }
 }

@@ -13,11 +13,8 @@
 mod attempt;
 mod functions;
 mod local;
-mod on_error;
 mod options;
-mod page;
 mod record;
-mod rerun;
 mod run;
 mod status;
 
@@ -25,13 +22,13 @@ pub use attempt::OnceAttempt;
 pub(crate) use functions::Functions;
 pub use functions::{Declaration, Instance};
 pub(crate) use local::{LocalRecord, LocalRecords};
-pub use on_error::OnError;
+pub use options::OnError;
 pub use options::OnceOptions;
-pub use page::UnknownPage;
+pub use options::Rerun;
 pub use record::{OnceRecord, RECORD_SUFFIX};
-pub use rerun::Rerun;
 pub use run::OnceRun;
 pub use status::OnceStatus;
+pub use status::UnknownPage;
 
 /// The progress of the work, according to its record.
 #[derive(Debug)]

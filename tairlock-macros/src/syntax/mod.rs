@@ -15,7 +15,6 @@ pub(crate) mod literal;
 pub(crate) mod on_cancel;
 pub(crate) mod option_table;
 pub(crate) mod option_values;
-mod receiver;
 mod runtime_entry;
 pub(crate) mod stored_type;
 pub(crate) mod validate;

@@ -5,7 +5,6 @@
 
 mod admit;
 mod call;
-mod late_writes;
 pub mod listing;
 mod locked;
 mod record;

@@ -3,18 +3,17 @@
 #[cfg(feature = "rustls")]
 mod certificate_files;
 mod environment;
-mod prefix;
 mod secret_file;
 mod settings;
 #[cfg(test)]
 mod tests;
 mod url;
 
+pub use environment::check_prefix_variable;
 pub use environment::{
     Environment, check_ignored_variables, parse_confirm, parse_switch, parse_time,
     read_command_set, read_confirm, read_switch, read_ttl,
 };
-pub use prefix::check_prefix_variable;
 use redis::Client;
 pub use settings::{Naming, TargetSettings};
 

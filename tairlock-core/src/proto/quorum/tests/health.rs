@@ -1,7 +1,7 @@
 //! The health of one member, reply by reply.
 
 use super::*;
-use crate::{BackendErrorKind, error::cause::Cause};
+use crate::{BackendErrorKind, error::kind::Cause};
 
 type Reply = Result<Response, BackendError>;
 
