@@ -5,7 +5,6 @@
 
 use std::{pin::pin, time::Duration};
 
-use super::request::request;
 use super::{
     client::ClientCore, concurrent::join_all, io::BoxFuture, io::before, tracked::Tracked,
 };
@@ -120,7 +119,7 @@ async fn send(client: &ClientCore, op: Op, deadline: Timestamp) -> Result<Respon
         return Err(late(client));
     }
     let timeout = op.total_timeout(client.state.timeouts.response).min(remaining);
-    Response::split(request(client, &*client.backend, op, timeout, true).await).0
+    Response::split(client.sender().request(op, timeout, true).await).0
 }
 
 fn late(client: &ClientCore) -> BackendError {

@@ -7,38 +7,49 @@ use std::time::Duration;
 
 use super::{
     backend::{self, Backend, ConnectionRole},
-    client::ClientCore,
-    io::BoxFuture,
+    io::{BoxFuture, Io},
     tracked::Tracked,
 };
 use crate::{
     BackendError, BackendErrorKind,
+    client::state::ClientState,
     op::{Op, Response},
 };
 
 type Reply = Result<Response, BackendError>;
 
-/// Sends `op` to `backend`. An operation that is not `idempotent` is sent again only if it was
-/// certainly not executed.
-///
-/// It is on the heap, because every caller's future would otherwise hold room for it.
-pub(super) fn request<'a>(
-    client: &'a ClientCore,
-    backend: &'a dyn Backend,
-    op: Op,
-    timeout: Duration,
-    idempotent: bool,
-) -> BoxFuture<'a, Reply> {
-    let (io, clock, role) = (&*client.io, &client.state.clock, ConnectionRole::Commands);
-    Box::pin(Tracked::new(clock, async move {
-        let deadline = clock.now() + timeout;
-        let first = match backend::execute(io, backend, role, &op, timeout).await {
-            Err(error) if may_repeat(&error, idempotent) && clock.now() < deadline => error,
-            reply => return reply,
-        };
-        let second = backend::execute(io, backend, role, &op, deadline.since(clock.now())).await;
-        keep_ambiguity(&first, second)
-    }))
+/// The parts of a client that send a request.
+#[derive(Clone, Copy)]
+pub(super) struct Sender<'a> {
+    pub(super) io: &'a dyn Io,
+    pub(super) state: &'a ClientState,
+    pub(super) backend: &'a dyn Backend,
+}
+
+impl<'a> Sender<'a> {
+    /// Sends `op`. One that is not `idempotent` is sent again only if it was certainly not executed.
+    ///
+    /// It is on the heap, because every caller's future would otherwise hold room for it.
+    pub(super) fn request(
+        self,
+        op: Op,
+        timeout: Duration,
+        idempotent: bool,
+    ) -> BoxFuture<'a, Reply> {
+        let clock = &self.state.clock;
+        Box::pin(Tracked::new(clock, async move {
+            let deadline = clock.now() + timeout;
+            let first = match self.send(&op, timeout).await {
+                Err(error) if may_repeat(&error, idempotent) && clock.now() < deadline => error,
+                reply => return reply,
+            };
+            keep_ambiguity(&first, self.send(&op, deadline.since(clock.now())).await)
+        }))
+    }
+
+    fn send(self, op: &Op, timeout: Duration) -> impl Future<Output = Reply> {
+        backend::execute(self.io, self.backend, ConnectionRole::Commands, op, timeout)
+    }
 }
 
 fn may_repeat(error: &BackendError, idempotent: bool) -> bool {
@@ -59,7 +70,7 @@ fn keep_ambiguity(first: &BackendError, second: Reply) -> Reply {
 /// The sender of the releases of guards.
 #[derive(Clone, Copy)]
 pub(super) struct Releaser<'a> {
-    pub(super) client: &'a ClientCore,
+    pub(super) sender: Sender<'a>,
     /// The longest wait of a guard that is being dropped. Its release also ends with `None` if the
     /// server is known to be down, or each drop in an outage would block its thread for a timeout.
     pub(super) drop_limit: Option<Duration>,
@@ -68,7 +79,7 @@ pub(super) struct Releaser<'a> {
 impl Releaser<'_> {
     /// Sends the release `op`. A token is released once, however often it is sent.
     pub(super) async fn release(self, op: &Op) -> Option<Reply> {
-        let (clock, timeout) = (&self.client.state.clock, self.client.state.timeouts.response);
+        let (clock, timeout) = (&self.sender.state.clock, self.sender.state.timeouts.response);
         let deadline = clock.now() + timeout;
         let first = match self.send(op, timeout)?.await {
             Err(error) if may_release_again(&error) && clock.now() < deadline => error,
@@ -81,7 +92,7 @@ impl Releaser<'_> {
     /// Sends several releases as one request, and those that fail as another. Returns their replies
     /// in the same order.
     pub(super) async fn release_all(self, ops: &[&Op]) -> Option<Vec<Reply>> {
-        let (clock, timeout) = (&self.client.state.clock, self.client.state.timeouts.response);
+        let (clock, timeout) = (&self.sender.state.clock, self.sender.state.timeouts.response);
         let deadline = clock.now() + timeout;
         let mut replies = self.send_all(ops, timeout).await?;
         let has_failed = |reply: &Reply| reply.as_ref().is_err_and(may_release_again);
@@ -110,13 +121,13 @@ impl Releaser<'_> {
     }
 
     fn send(self, op: &Op, timeout: Duration) -> Option<impl Future<Output = Reply>> {
-        let (backend, role) = (&*self.client.backend, ConnectionRole::Commands);
+        let (backend, role) = (self.sender.backend, ConnectionRole::Commands);
         if self.drop_limit.is_some() && backend.open_connection(role).is_none() && backend.is_down()
         {
             return None;
         }
         let timeout = self.drop_limit.map_or(timeout, |limit| timeout.min(limit));
-        Some(backend::execute(&*self.client.io, backend, role, op, timeout))
+        Some(self.sender.send(op, timeout))
     }
 }
 

@@ -13,7 +13,7 @@ use std::{
 use super::{
     backend::{Backend, Call, Connection, ConnectionRole, Primary, SharedConnection},
     once::{DriverGuard, RecordCall, listing::remaining},
-    request::{Releaser, request},
+    request::Releaser,
     value::UpdateCall,
     *,
 };
@@ -258,13 +258,16 @@ fn release_of(name: &str) -> Op {
 
 fn inspect(replies: &[Reply], timeout: Duration, idempotent: bool) -> (Reply, Vec<Op>) {
     scripted(replies, async |client| {
-        request(client, &*client.backend, Op::Inspect(key()), timeout, idempotent).await
+        client.sender().request(Op::Inspect(key()), timeout, idempotent).await
     })
 }
 
 fn release(replies: &[Reply]) -> (Reply, Vec<Op>) {
     scripted(replies, async |client| {
-        Releaser { client, drop_limit: None }.release(&release_of("a")).await.unwrap()
+        Releaser { sender: client.sender(), drop_limit: None }
+            .release(&release_of("a"))
+            .await
+            .unwrap()
     })
 }
 
@@ -317,7 +320,7 @@ fn release_batch_repeats_only_the_failed_part() {
     let first = Ok(Response::Batch(vec![Ok(Response::HeldByOther), Err(refused())]));
     let (a, b) = (release_of("a"), release_of("b"));
     let (replies, sent) = scripted(&[first, Ok(Response::Released)], async |client| {
-        Releaser { client, drop_limit: None }.release_all(&[&a, &b]).await.unwrap()
+        Releaser { sender: client.sender(), drop_limit: None }.release_all(&[&a, &b]).await.unwrap()
     });
     assert_eq!(replies, [Ok(Response::HeldByOther), Ok(Response::Released)]);
     assert!(

@@ -91,11 +91,15 @@ fn server_without_a_replica_costs_nothing(driver: &dyn Driver) {
         let proxy = Proxy::start(server.addr()).expect("a proxy");
         let client = driver.connect(&Config { confirm, ..Config::patient(proxy.url()) });
         let client = client.expect("a client");
+        // The default's start has opened a confirming connection in vain.
+        assert!(proxy.wait_for_connections(1, HANG_TIMEOUT));
+        let at_start = (proxy.round_trips(), proxy.accepted());
         work(&*client);
         stay_idle();
         work(&*client);
         assert_eq!(proxy.count("INFO replication") >= 2, confirm.is_none());
-        (proxy.round_trips(), proxy.accepted(), send::<Vec<String>>(&server, "KEYS *"))
+        let since = (proxy.round_trips() - at_start.0, proxy.accepted() - at_start.1);
+        (since, send::<Vec<String>>(&server, "KEYS *"))
     });
     assert_eq!(costs[0], costs[1]);
 }

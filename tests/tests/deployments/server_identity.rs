@@ -136,6 +136,7 @@ fn primary_that_was_promoted_earlier_costs_no_round_trip(driver: &dyn Driver) {
     direct(driver, it.servers.replica(0)).value(&value("v")).overwrite(b"").expect("a value");
     it.proxy.retarget(it.servers.replica(0).addr());
     let client = driver.connect(&config(&it.proxy, ONE.timeout(HANG_TIMEOUT))).expect("a client");
+    it.proxy.clear();
     for _ in 0..3 {
         stored(&*client, "v");
         client.value(&value("w")).overwrite(b"").expect("a write");

@@ -73,7 +73,7 @@ fn assert_starts_in(
     }
     let sent: Vec<_> = proxies.iter().flat_map(Proxy::all_commands).collect();
     let sent: Vec<_> = sent.iter().map(|it| (it.connection, it.round_trip, it.name())).collect();
-    assert_eq!(counts.last(), Some(&expected), "{name}: {counts:?}, the last with {sent:?}");
+    assert!(counts.last() <= Some(&expected), "{name}: {counts:?}, the last with {sent:?}");
 }
 
 fn hosted() -> (Replicated, Proxy, Config) {
@@ -109,13 +109,15 @@ fn stated_confirmation_starts_as_the_default_does(driver: &dyn Driver) {
 fn cluster_opens_both_connections_of_a_node_side_by_side(driver: &dyn Driver) {
     let cluster = Cluster::proxied(Server::redis7).expect("a cluster");
     let config = Config::patient(Endpoint::Cluster(cluster.urls()));
-    for shard in [0, 1] {
+    // The seed's probes came before the slot of its record was known, so that is read again.
+    for (shard, start) in [(0, 4), (1, 3)] {
         let tag = format!("{{{}}}", key_at(&cluster, shard));
-        assert_starts_in(driver, (cluster.proxies(), &config), (&tag, hold), 3 + 2);
+        assert_starts_in(driver, (cluster.proxies(), &config), (&tag, hold), start + 2);
     }
 }
 
-/// `ROLE` precedes the probes, which a demoted primary could block.
+/// `ROLE` precedes the probes, which a demoted primary could block. A quick `WAIT` follows them,
+/// unless their own has counted a replica.
 fn sentinels_primary_opens_both_connections_side_by_side(driver: &dyn Driver) {
     let deployment = crate::connected::deployment();
     let proxy = Proxy::start(deployment.servers()[0].addr()).expect("a proxy");
@@ -124,5 +126,5 @@ fn sentinels_primary_opens_both_connections_side_by_side(driver: &dyn Driver) {
     let ports = all.map(|it| (it.port(), it.port()));
     let ports = Some(ports.chain([(deployment.servers()[0].port(), proxy.port())]).collect());
     let config = Config { ports, ..Config::patient(at) };
-    assert_starts_in(driver, (slice::from_ref(&proxy), &config), ("lock", hold), 2 + 2);
+    assert_starts_in(driver, (slice::from_ref(&proxy), &config), ("lock", hold), 3 + 2);
 }

@@ -99,8 +99,9 @@ fn busy_lock_waits_for_no_replica(driver: &dyn Driver) {
     let guard = take(&*holder, &LockOptions::new("k").ttl(600_000));
     deployment.link(0).stall();
     let options = LockOptions::new("k").confirm(by_one());
-    // Its connection is opened by then.
+    // Only the first call takes the lock for a free one, and sends a short `WAIT` along.
     assert!(client.try_acquire(&options).expect("no fault").is_none());
+    proxy.clear();
     assert!(client.try_acquire(&options).expect("no fault").is_none());
     assert_eq!(proxy.count("WAIT 1"), 0, "{:?}", proxy.texts());
     drop(guard.release());

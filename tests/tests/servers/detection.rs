@@ -339,8 +339,8 @@ fn detection_works_behind_a_proxy_that_closes_connections(driver: &dyn Driver) {
         let config = Config { url, connect, ..Config::default() };
         let client = driver.connect(&config).expect("a client");
         let opened = proxy.accepted();
-        // A further one counts the replicas, which a proxy hides.
-        assert!(opened <= 5 + 1, "{opened} connections");
+        // The ordinary and the confirming one open side by side, so both can meet a probe.
+        assert!(opened <= 2 * 5, "{opened} connections");
         assert_sends(&*client, &proxy, SCRIPTS);
         // What ended a connection is not sent on the next one.
         assert!(probed.iter().all(|name| proxy.count(name) == 0), "{:?}", proxy.texts());
@@ -368,7 +368,7 @@ fn command_set_is_used_without_probes(driver: &dyn Driver) {
             };
             assert!(texts.iter().all(|it| it == "PING" || is_of_count(it)), "{texts:?}");
         } else {
-            assert_eq!(texts, ["PING", "INFO replication"], "{command_set:?}");
+            assert_eq!(texts, ["PING", "PING", "INFO replication"], "{command_set:?}");
         }
         assert_sends(&*client, &proxy, expected);
     }

@@ -51,6 +51,7 @@ async fn signals_cost_a_blocking_client_one_connection() {
     // Linux delivers a signal to the thread whose id it was sent to.
     let path = fs::read_link("/proc/thread-self").expect("this thread");
     let id = path.file_name().and_then(|id| Pid::from_raw(id.to_str()?.parse().ok()?));
+    let at_start = proxy.accepted();
     proxy.delay(Duration::from_millis(30));
     thread::scope(|scope| {
         let (_running, ended) = mpsc::channel::<()>();
@@ -61,13 +62,13 @@ async fn signals_cost_a_blocking_client_one_connection() {
                 kill_process(id.expect("an id"), Signal::USR1).expect("a signal");
             }
         });
-        while proxy.accepted() == 1 {
+        while proxy.accepted() == at_start {
             client.inspect(b"k").expect("a reply");
         }
         let released = client.acquire(&lock("k")).expect("a free lock").release();
         assert_eq!(released.expect("a release"), tairlock::ReleaseOutcome::Released);
     });
-    assert_eq!(proxy.accepted(), 2);
+    assert_eq!(proxy.accepted(), at_start + 1);
 }
 
 /// A client of a cluster gives a channel up when it has more than a thousand.
