@@ -7,7 +7,7 @@ use futures_util::{StreamExt as _, stream};
 use serde::Serialize;
 use tairlock::{Client, Codec, Error};
 use tairlock_core::{
-    dialect::{SCAN_START, parse_scan, parse_types, query_types, scan},
+    dialect::{Reply, SCAN_START, parse_scan, parse_types, query_expiries, query_types, scan},
     key::{pattern::literal, slot::is_companion_key},
     once::RECORD_SUFFIX,
 };
@@ -86,9 +86,15 @@ async fn values_of(
             let types = node.send(&query_types(&keys)).await?;
             keys = parse_types(keys, &types)?;
         }
-        let keys = keys.iter().filter_map(|key| key.strip_prefix(prefix));
+        // A TairString that is read without a script does not tell its expiry.
+        let mut expiries = Vec::new();
+        if !keys.is_empty() {
+            expiries = node.send(&query_expiries(keys.iter().map(Vec::as_slice))).await?;
+        }
+        let keys = keys.iter().zip(expiries);
+        let keys = keys.filter_map(|(key, left)| Some((key.strip_prefix(prefix)?, left)));
         let mut reads = stream::iter(keys)
-            .map(async |key| (key, read(client, key).await))
+            .map(async |(key, left)| (key, read(client, key, &left).await))
             .buffer_unordered(CONCURRENT);
         while let Some((key, record)) = reads.next().await {
             records.extend(record?.map(|record| (key.to_vec(), record)));
@@ -102,14 +108,15 @@ async fn values_of(
 }
 
 /// Returns `None` if the value has ended since the scan, or if the key is not that of a value.
-async fn read(client: &Client, key: &[u8]) -> Result<Option<Record>, Error> {
+async fn read(client: &Client, key: &[u8], left: &Reply) -> Result<Option<Record>, Error> {
+    let left = if let Reply::Int(ms) = left { u64::try_from(*ms).ok() } else { None };
     match client.versioned_with(key, Codec::BYTES).read().await {
         Err(error) if is_wrong_type(&error) || matches!(error, Error::Config(_)) => Ok(None),
         found => Ok(found?.map(|found| Record {
             key: key_field(key),
             version: found.version,
             bytes: found.value.len(),
-            remaining_ms: found.remaining.map(millis),
+            remaining_ms: found.remaining.map(millis).or(left),
         })),
     }
 }

@@ -82,3 +82,13 @@ fn user_without_pttl_still_reads_and_gets_no_false_listing() {
         assert!(listing.code == Some(125) && listing.stderr.contains("+pttl"), "{listing:?}");
     }
 }
+
+#[test]
+fn user_without_scripts_sees_the_expiry_of_a_tair_string() {
+    let server = tair(Server::redis7()).user("reader on >secret ~* +@all -@scripting");
+    let server = server.start().expect("a server");
+    open_shop(&connect(&server.url()));
+    let cli = Cli::new(&server.url().replace("redis://", "redis://reader:secret@"));
+    let listed = cli.output(&["ls", "--values", "shop:seat:held", "--json"]).json();
+    assert!(is_about_an_hour(&listed[0]["remaining_ms"]), "{listed:?}");
+}
