@@ -93,6 +93,32 @@ impl ClusterRequest {
         Self { op, confirm, slots, epoch: 0 }
     }
 
+    /// Returns the only node of `op`, if it can be sent there as it is. A success then needs no
+    /// request, and an error goes to [`after_error`](Self::after_error).
+    #[must_use]
+    pub fn only_node<'a>(op: &Op, topology: &'a Topology) -> Option<&'a Address> {
+        match op {
+            Op::Confirmed(confirmed) => Self::only_node(&confirmed.op, topology),
+            Op::InspectLeader(_) | Op::Transaction(_) => None,
+            _ if is_batch(op) => None,
+            _ => topology.primary_of(op.key()?),
+        }
+    }
+
+    /// Creates the request for `op`, which has failed on its only node by the slot map of `epoch`.
+    #[must_use]
+    pub fn after_error(
+        op: &Op,
+        (to, epoch): (Address, u64),
+        error: BackendError,
+        topology: &mut Topology,
+    ) -> Self {
+        let mut request = Self { epoch, ..Self::new(op.clone()) };
+        let sent = NodeRequest { to, op: op.clone(), ask: false, slots: vec![0] };
+        request.on_reply(&sent, Err(error), topology);
+        request
+    }
+
     /// Returns the requests to send now, all at the same time. The result is empty once all replies have arrived.
     pub fn next_requests(&mut self, topology: &mut Topology) -> Vec<NodeRequest> {
         self.epoch = topology.epoch();
@@ -128,13 +154,6 @@ impl ClusterRequest {
             NodeRequest { to, op, ask, slots }
         };
         by_node.into_iter().map(node_request).collect()
-    }
-
-    const fn is_batch(&self) -> bool {
-        matches!(
-            self.op,
-            Op::AcquireBatch(_) | Op::RenewBatch(_) | Op::ReleaseBatch(_) | Op::InspectBatch { .. }
-        )
     }
 
     fn op_of(&self, slots: &[usize]) -> Op {
@@ -174,7 +193,7 @@ impl ClusterRequest {
         }
         match reply {
             Ok(Response::Batch(results))
-                if self.is_batch() && results.len() == node_request.slots.len() =>
+                if is_batch(&self.op) && results.len() == node_request.slots.len() =>
             {
                 for (&index, result) in node_request.slots.iter().zip(results) {
                     self.settle(index, node_request, result, topology);
@@ -223,7 +242,7 @@ impl ClusterRequest {
     /// # Errors
     /// The error of the node, or of the connection to it.
     pub fn finish(self) -> Result<Response, BackendError> {
-        let is_batch = self.is_batch();
+        let is_batch = is_batch(&self.op);
         let open = || Err(BackendError::new(BackendErrorKind::Cluster, "it was never sent"));
         let mut results = self.slots.into_iter().map(|part| part.result.unwrap_or_else(open));
         if is_batch {
@@ -232,4 +251,11 @@ impl ClusterRequest {
             results.next().unwrap_or_else(open)
         }
     }
+}
+
+const fn is_batch(op: &Op) -> bool {
+    matches!(
+        op,
+        Op::AcquireBatch(_) | Op::RenewBatch(_) | Op::ReleaseBatch(_) | Op::InspectBatch { .. }
+    )
 }

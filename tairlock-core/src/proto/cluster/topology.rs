@@ -1,6 +1,8 @@
 //! [`Topology`]: the slot map of a cluster, and the nodes that do not respond.
 
-use std::{collections::HashSet, fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
+
+use foldhash::{HashSet, HashSetExt as _};
 
 use crate::{
     BackendError, BackendErrorKind, Key,
