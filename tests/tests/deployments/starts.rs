@@ -11,6 +11,7 @@ use tairlock_tests::{
     Proxy, Server,
     deployment::{Cluster, Replicated},
     driver::{Config, Driver, LockOptions, OnceOptions, TestClient, ValueOptions},
+    real_time::wait_until,
     server::Builder,
     test_server::Endpoint,
 };
@@ -20,6 +21,7 @@ use crate::{for_either_driver, key_at, push, take};
 for_either_driver!(
     hosted_process_starts_in_two_round_trips,
     stated_confirmation_starts_as_the_default_does,
+    server_without_a_replica_needs_one_free_connection,
     cluster_opens_both_connections_of_a_node_side_by_side,
     sentinels_primary_opens_both_connections_side_by_side,
 );
@@ -103,6 +105,20 @@ fn stated_confirmation_starts_as_the_default_does(driver: &dyn Driver) {
     let (_servers, proxy, config) = hosted();
     let config = Config { confirm: Some(Confirm::replicas(1)), ..config };
     assert_starts_in(driver, (slice::from_ref(&proxy), &config), ("lock", hold), 2 + 2);
+}
+
+fn server_without_a_replica_needs_one_free_connection(driver: &dyn Driver) {
+    let server = Server::redis7().start().expect("a server");
+    let mut admin = server.cli();
+    let mut clients = || {
+        let list: String = redis::cmd("CLIENT").arg("LIST").query(&mut admin).expect("a list");
+        list.lines().count()
+    };
+    redis::cmd("CONFIG").arg(("SET", "maxclients", 2)).exec(&mut server.cli()).expect("CONFIG");
+    for _ in 0..10 {
+        wait_until("a free connection", || clients() == 1);
+        update(&*driver.connect(&Config::patient(server.url())).expect("a client"), "k");
+    }
 }
 
 /// The seed gets its probes and the question for the slots, and the key's node its probes.

@@ -339,8 +339,9 @@ fn detection_works_behind_a_proxy_that_closes_connections(driver: &dyn Driver) {
         let config = Config { url, connect, ..Config::default() };
         let client = driver.connect(&config).expect("a client");
         let opened = proxy.accepted();
-        // The ordinary and the confirming one open side by side, so both can meet a probe.
-        assert!(opened <= 2 * 5, "{opened} connections");
+        // The ordinary and the confirming one open side by side, so both can meet each probe.
+        // The second also asks twice for its peer.
+        assert!(opened <= 5 + 5 + 2, "{opened} connections");
         assert_sends(&*client, &proxy, SCRIPTS);
         // What ended a connection is not sent on the next one.
         assert!(probed.iter().all(|name| proxy.count(name) == 0), "{:?}", proxy.texts());

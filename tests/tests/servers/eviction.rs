@@ -272,7 +272,9 @@ fn old_evictions_of_shards_behind_a_proxy_stop_locks_once(driver: &dyn Driver) {
         let answer = format!("$17\r\nevicted_keys:{count}\r\n\r\n");
         proxy.once("INFO stats", Fault::Answer(answer.into()));
     }
+    // A start takes one answer, whichever shard gives it.
     let client = patient_client_at(driver, proxy.url());
+    assert_eq!(proxy.count("INFO stats"), 1);
     // Each call asks again, so a doubt would also stop the last one.
     for at in 0..5 {
         take(&*client, &lock(&format!("early{at}")).ttl(2_000).wait(30_000));
