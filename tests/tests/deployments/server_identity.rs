@@ -149,7 +149,12 @@ fn primary_that_was_promoted_earlier_costs_no_round_trip(driver: &dyn Driver) {
     let reader = commands.iter().find(|it| it.words.contains(&"v".into())).expect("a read");
     let mut comparisons = it.proxy.all_commands();
     comparisons.retain(|it| it.is("INFO replication") && it.connection == reader.connection);
-    assert_eq!((comparisons.len(), connections_with(&it.proxy, "v")), (1, 1));
+    assert_eq!(
+        (comparisons.len(), connections_with(&it.proxy, "v")),
+        (1, 1),
+        "{:?}",
+        it.proxy.texts()
+    );
 }
 
 fn other_server_that_has_replaced_none_moves_no_client(driver: &dyn Driver) {
