@@ -5,9 +5,10 @@ use std::time::Duration;
 use super::{
     POLL_INTERVAL, TOO_MANY_REPLICAS,
     listing::{Link, Listing, count, loaded},
-    record::{Evidence, MAX_GAP, Record},
+    record::{Evidence, Record},
     request::{ReplicationPoll, Request},
     text,
+    timing::MAX_GAP,
 };
 use crate::{Confirm, error::shortfall::Shortfall, proto::Address, time::Timestamp};
 

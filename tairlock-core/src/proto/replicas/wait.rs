@@ -10,6 +10,7 @@ use super::{
     request::{
         Acks, Answer, ConnectionFacts, Next, Order, ReplicationPoll, Request, Verdict, WaitRequest,
     },
+    timing::{COUNT_TIME, LONG_SLICE, SLICE},
 };
 use crate::{
     Confirm,
@@ -18,18 +19,6 @@ use crate::{
     proto::{Address, ClusterView, FailureDetector},
     time::Timestamp,
 };
-
-/// The usual length of a `WAIT`. Between two, the client sees whether a replica has left.
-pub const SLICE: Duration = Duration::from_millis(200);
-
-/// The length of a `WAIT` for a replica that is connected, and has missed the first. Up to Redis
-/// 7.0, each `WAIT` also waits for what other connections have written since the last one, so a
-/// distant replica would never acknowledge a short one.
-const LONG_SLICE: Duration = Duration::from_secs(2);
-
-/// The time within which an out-of-sync replica or a hidden replica must answer a count. It is half of the usual
-/// timeout, so that a replica at the edge of that timeout does not cause one pause after another.
-const COUNT_TIME: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
