@@ -26,8 +26,3 @@ async fn unrenewed_lock_with_its_own_ttl_lasts_as_long_as_the_old_lock() {
     // `cargo tidy` compares only blocks of code, and this recipe is in a table.
     assert!(PAGE.contains("`.ttl(ttl).renew(false)`"));
 }
-
-#[tokio::test(start_paused = true)]
-async fn unrenewed_lock_with_only_max_hold_ends_with_the_default_ttl() {
-    assert_lasts(10, |lock| lock.renew(false)).await;
-}

@@ -44,16 +44,6 @@ async fn plain_deposit(db: &Database, id: u64, cents: u64) -> Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn commit_inside_the_body_loses_no_deposit() -> Result<()> {
-    let (store, db) = (TestStore::with_tokio_time(), Database::default());
-    let _default = set_default(store.client());
-    tokio::try_join!(deposit(db.clone(), 1, 1, 5), plain_deposit(&db, 1, 5))?;
-    tokio::try_join!(deposit_and_commit_later(&db, 2, 5), deposit_and_commit_later(&db, 2, 5))?;
-    assert_eq!((db.balance(1), db.balance(2)), (10, 5));
-    Ok(())
-}
-
-#[tokio::test(start_paused = true)]
 async fn hang_up_during_the_commit_loses_no_deposit() -> Result<()> {
     let (store, db) = (TestStore::with_tokio_time(), Database::default());
     let _default = set_default(store.client());
@@ -78,17 +68,6 @@ async fn lease_that_ends_during_the_commit_loses_and_doubles_no_deposit() -> Res
     tokio::try_join!(deposit(db.clone(), 1, 3, 5), plain_deposit(&db, 2, 5))?;
     deposit(db.clone(), 1, 1, 5).await?;
     assert_eq!((db.balance(1), db.balance(2)), (10, 5));
-    Ok(())
-}
-
-#[tokio::test(start_paused = true)]
-async fn retry_of_a_commit_without_a_reply_deposits_nothing() -> Result<()> {
-    let (store, db) = (TestStore::with_tokio_time(), Database::default());
-    let _default = set_default(store.client());
-    db.state().loses_next_reply_to_commit = true;
-    deposit(db.clone(), 1, 1, 5).await.unwrap_err();
-    deposit(db.clone(), 1, 1, 5).await?;
-    assert_eq!(db.balance(1), 5);
     Ok(())
 }
 

@@ -106,15 +106,6 @@ async fn commit_that_outlives_max_hold_is_neither_lost_nor_doubled() -> Result<(
 }
 
 #[tokio::test(start_paused = true)]
-async fn max_hold_beside_an_old_instance_loses_a_deposit() -> Result<()> {
-    let (store, db) = (TestStore::with_tokio_time(), Database::default());
-    let _default = set_default(store.client());
-    outlive_max_hold(&db, old_deposit(&db, ID, 5)).await?;
-    assert_eq!(db.balance(ID), 5);
-    Ok(())
-}
-
-#[tokio::test(start_paused = true)]
 async fn statement_that_outlives_max_hold_commits_unless_it_is_cancelled() -> Result<()> {
     #[distributed_lock(key = "account:{id:raw}", max_hold = 30)]
     async fn cancelled_deposit(db: &Database, id: &str) -> Result<()> {

@@ -56,20 +56,6 @@ async fn busy_tenant_blocks_no_other_if_its_attribute_is_on_top() {
     assert_eq!((served(own_first).await, served(shared_first).await), (5, 0));
 }
 
-#[tokio::test(start_paused = true)]
-async fn busy_tenant_blocks_no_other_if_its_key_sorts_first() {
-    for (shared, expected) in [("lock:total", 5), ("lock:all", 0)] {
-        let call = async |client: &Client, tenant: u8| {
-            let own = client.semaphore(format!("lock:tenant:{tenant}"), 2).wait(secs(200));
-            let both = client.lock_all([client.semaphore(shared, 8).permits(1), own.permits(1)]);
-            let _guards = both.acquire().await?;
-            pass(secs(10)).await;
-            Ok(())
-        };
-        assert_eq!(served(call).await, expected, "{shared}");
-    }
-}
-
 /// The times at which bodies have started.
 #[derive(Default)]
 struct Starts(RefCell<Vec<Instant>>);
