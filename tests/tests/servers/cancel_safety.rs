@@ -57,7 +57,12 @@ impl<'a, E: Executor> Setup<'a, E> {
         let client = Client::builder().url(server.url()).wait_mode(WaitMode::Poll).build();
         let other = executor.block_on(client).expect("a client");
         executor.block_on(release(take(&other, "warm")));
-        let alone = registered(&server);
+        // The start has also opened a confirming connection, whose end the server learns later.
+        let (mut alone, until) = (registered(&server), Instant::now() + HANG_TIMEOUT);
+        while alone["connected_clients"] != "2" {
+            assert!(Instant::now() < until, "{alone:?}");
+            alone = registered(&server);
+        }
         Self { executor, server, other, alone }
     }
 
