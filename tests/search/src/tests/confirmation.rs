@@ -114,10 +114,13 @@ fn check_of_wait_that_gets_an_error_is_repeated_before_any_write() {
                 simulate(0, async move {
                     Servers::start(0, 1, 1);
                     with(|it| (it.front, it.hides_replicas) = (front, true));
-                    let (client, plain) = (setup.connect(0).await, Setup::PLAIN.connect(1).await);
+                    // Only the value states its confirmation, so that the error meets a new connection.
+                    let client = Setup { confirm: Setup::PLAIN.confirm, ..setup }.connect(0).await;
+                    let plain = Setup::PLAIN.connect(1).await;
+                    let value = client.versioned::<i64>("value").confirm(setup.confirm.unwrap());
                     let refusal = Refusal { line, is_total: true };
                     with(|it| it.primary().refusal = Some((refusal, now() + lasts)));
-                    let end = client.versioned::<i64>("value").create(&1).await;
+                    let end = value.create(&1).await;
                     let stored = plain.versioned::<i64>("value").read().await.unwrap();
                     let case = format!("{line} for {lasts:?}, {front:?}, {setup:?}: {end:?}");
                     assert_eq!(stored.is_some(), front == Front::KnownProxy, "{case}");

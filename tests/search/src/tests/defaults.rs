@@ -80,7 +80,7 @@ fn server_without_a_replica_costs_no_round_trip_connection_or_key() {
             Servers::start(0, 1, 0);
             with(|it| it.latency = Latency::of(ms(10)));
             let time = time_of_calls(&setup.connect(0).await).await;
-            with(|it| (time.as_millis(), it.sockets.len(), it.primary().key_count()))
+            with(|it| (time.as_millis(), it.open_sockets(), it.primary().key_count()))
         })
     };
     for setup in SETUPS {
