@@ -125,7 +125,7 @@ async fn with_bare_commands(
     measure(workload.name, "SET NX, DEL", time, tasks).await
 }
 
-/// A lock by `SET NX` and `DEL`.
+/// A lock by `SET NX` and `DEL`, without tokens, renewals or a queue: the least that a lock can cost.
 #[derive(Clone)]
 pub(super) struct BareLock {
     connection: MultiplexedConnection,

@@ -1,4 +1,4 @@
-//! [`RejectionHandler`] and [`LockRejection`]: how a [`Rejection`] becomes a response.
+//! [`RejectionHandler`] and [`LockRejection`]: how a [`Rejection`] becomes a response, and when it is logged.
 
 use std::{fmt, hash::Hash, mem::discriminant, sync::Arc};
 
@@ -145,6 +145,7 @@ impl std::error::Error for LockRejection {
 }
 
 /// Logs the cause of `rejection` if it needs a person, once for each `name` and kind of error.
+/// That is a status of 500 or a full server, which no code of the application may ever see.
 pub(crate) fn log_server_error(name: Option<&'static str>, rejection: &Rejection) {
     let is_full = matches!(rejection, Rejection::Lock(error)
         if error.backend_error().is_some_and(|it| it.kind() == BackendErrorKind::OutOfMemory));

@@ -70,13 +70,13 @@ fn change_periods(primary: &Server, change: &str) {
     let script = format!(
         "local time = redis.call('TIME')
         local now = time[1] * 1000 + math.floor(time[2] / 1000)
-        local SEEN, CLOCKS = 7, 10
+        local SEEN, TIMERS = 7, 10
         for _, field in ipairs(redis.call('HKEYS', KEYS[1])) do
             local words = {{}}
             for word in redis.call('HGET', KEYS[1], field):gmatch('%S+') do
                 table.insert(words, word)
             end
-            if field:find('^needed') and words[CLOCKS] then
+            if field:find('^needed') and words[TIMERS] then
                 {change}
                 words[SEEN] = string.format('%.0f', words[SEEN])
                 redis.call('HSET', KEYS[1], field, table.concat(words, ' '))
@@ -86,7 +86,7 @@ fn change_periods(primary: &Server, change: &str) {
     cmd("EVAL").arg(script).arg(1).arg(RECORD).exec(&mut primary.cli()).expect("a record");
 }
 
-/// Lets a running grace period pass while no client looks.
+/// Lets a running grace period pass while no client polls.
 pub(crate) fn pass_grace_period(primary: &Server) {
     change_periods(primary, "words[SEEN] = words[SEEN] - 600000");
 }
@@ -95,7 +95,7 @@ pub(crate) fn pass_grace_period(primary: &Server) {
 pub(crate) fn end_grace_period(primary: &Server) {
     change_periods(
         primary,
-        "words[CLOCKS], words[SEEN] = words[CLOCKS]:gsub('%d+', '600000'), now",
+        "words[TIMERS], words[SEEN] = words[TIMERS]:gsub('%d+', '600000'), now",
     );
 }
 

@@ -164,19 +164,19 @@ fn sentinels_primary_gets_nothing_long_behind_a_wait(driver: &dyn Driver) {
 
 /// A lock without a wait has a separate `WAIT`, whose pipeline carries the script once a second.
 fn record_is_read_without_a_further_round_trip(driver: &dyn Driver) {
-    look_in_two_round_trips(driver, CommandSet::Detect);
+    poll_in_two_round_trips(driver, CommandSet::Detect);
 }
 
 /// The script followed the `WAIT`, in a third round trip. It must not come between the write and
 /// the `WAIT` either, which a proxy could then send to the script's shard.
 fn record_is_read_before_the_write_behind_what_may_be_a_proxy(driver: &dyn Driver) {
-    let commands = look_in_two_round_trips(driver, CommandSet::Valkey);
+    let commands = poll_in_two_round_trips(driver, CommandSet::Valkey);
     let place = |words| commands.iter().rposition(|it| it.is(words)).expect(words);
     assert!(place("EVAL") < place("SET k"), "{commands:?}");
 }
 
 /// Returns the commands on the connection of a grant that has read the record.
-fn look_in_two_round_trips(driver: &dyn Driver, command_set: CommandSet) -> Vec<Command> {
+fn poll_in_two_round_trips(driver: &dyn Driver, command_set: CommandSet) -> Vec<Command> {
     let servers = Replicated::start(Server::valkey9, 2).expect("servers");
     let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
     let confirm = Some(DEGRADING.timeout(HANG_TIMEOUT));
@@ -184,7 +184,7 @@ fn look_in_two_round_trips(driver: &dyn Driver, command_set: CommandSet) -> Vec<
     let mut commands = Vec::new();
     let client = driver.connect(&config).expect("a client");
     // A busy machine can delay a replica beyond the first `WAIT`.
-    wait_until("a look at the record in two round trips", || {
+    wait_until("a poll of the record in two round trips", || {
         proxy.clear();
         let guard = take(&*client, &LockOptions::new("k").ttl(600_000));
         commands = proxy.commands();

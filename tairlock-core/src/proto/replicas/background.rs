@@ -15,8 +15,8 @@ pub enum BackgroundStep {
     Sleep(Timestamp),
 }
 
-/// One wait a second watches a running timer, because time in which nobody does may not count. While
-/// the client writes, it counts replicas that are hidden or outnumber the timers.
+/// While a grace timer runs, the client sends one wait a second, because time that nobody watches
+/// may not count. While it writes, it also counts replicas that are hidden or outnumber the timers.
 #[derive(Debug, Default)]
 pub(super) struct BackgroundWaits {
     has_task: bool,

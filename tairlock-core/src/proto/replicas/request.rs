@@ -16,7 +16,7 @@ use crate::{
 pub enum Request {
     /// A `WAIT`, with the commands around it.
     Wait(WaitRequest),
-    /// A whole [`ReplicationPoll`] at the record of this confirmation.
+    /// A whole [`ReplicationPoll`] of the record of this confirmation.
     Poll(Confirm),
     /// The check that the server was the primary at `since` or later.
     Check {

@@ -522,7 +522,7 @@ fn stored_record_of_replicas_is_read() {
 
 /// It has its own servers, because an earlier client may still count the replica in the background.
 #[test]
-fn stored_laggard_does_not_count_although_it_is_connected() {
+fn stored_out_of_sync_replica_does_not_count_although_it_is_connected() {
     let servers = Replicated::start(Server::redis7, 1).expect("a replica");
     let primary = servers.primary();
     let record = format!("0 {} - {} - -", term(primary), servers.replica(0).addr());

@@ -1,4 +1,4 @@
-//! [`LinePosition`]: the place of one update among its client's [turns](crate::proto::value::turns).
+//! [`LinePosition`]: the position of one update among its client's [turns](crate::proto::value::turns).
 
 use std::{fmt, future::poll_fn, sync::Arc, task::Poll};
 
@@ -14,7 +14,7 @@ use crate::{
     value::Change,
 };
 
-/// The place of an update in the lines of its keys. Dropped, it lets the next update begin.
+/// The position of an update in the lines of its keys. Dropped, it lets the next update begin.
 pub(super) struct LinePosition {
     values: Arc<ValueCache>,
     clock: Clock,

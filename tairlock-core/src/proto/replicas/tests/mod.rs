@@ -434,17 +434,17 @@ fn server_that_can_confirm_again_is_watched_for_replicas_again() {
 }
 
 /// Returns a poll of a primary with this `term`, whose only replica was `tried` in vain at that second.
-fn poll_at_out_of_sync_replica(second: u64, term: &str, tried: u64) -> ReplicationPoll {
+fn poll_of_out_of_sync_replica(second: u64, term: &str, tried: u64) -> ReplicationPoll {
     let listing = Some(Listing { term: term.into(), ..Listing::simulated(1, 1) });
     let text = Some(format!("0 a - replica-1:6379 - - {}", tried * 1_000));
     ReplicationPoll { listing, text, ..poll(second, 1) }
 }
 
 #[test]
-fn try_of_a_out_of_sync_replica_counts_for_three_seconds_and_not_after_a_restart() {
+fn try_of_an_out_of_sync_replica_counts_for_three_seconds_and_not_after_a_restart() {
     for (second, term, counts) in [(12, "a", true), (13, "a", false), (12, "b", false)] {
         let mut number = Remembered::new(Confirm::AUTOMATIC);
-        let poll = poll_at_out_of_sync_replica(second, term, 10);
+        let poll = poll_of_out_of_sync_replica(second, term, 10);
         let now = poll.at;
         number.on_poll(poll, false);
         if let Some(Request::Store { expected, text, .. }) = number.store(Confirm::AUTOMATIC) {
@@ -457,8 +457,8 @@ fn try_of_a_out_of_sync_replica_counts_for_three_seconds_and_not_after_a_restart
 #[test]
 fn try_of_another_client_leaves_a_replica_that_only_the_copy_has() {
     let mut number = Remembered::new(Confirm::AUTOMATIC);
-    number.on_poll(poll_at_out_of_sync_replica(10, "a", 1), false);
+    number.on_poll(poll_of_out_of_sync_replica(10, "a", 1), false);
     number.on_wait(Evidence { acked: 1, is_timely: true, ..Evidence::default() });
-    number.on_poll(poll_at_out_of_sync_replica(20, "a", 19), false);
+    number.on_poll(poll_of_out_of_sync_replica(20, "a", 19), false);
     assert_eq!(number.record().map(Record::needed), Some(1));
 }
