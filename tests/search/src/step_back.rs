@@ -37,7 +37,7 @@ impl Change {
         let is_at_a_limit = scenario.has_small_server() || scenario.has_slow_replies();
         let may_be_chance =
             is_at_a_limit || is_narrow_timeout(scenario, now) || listed.contains(&scenario.seed);
-        if is_worse(now, before) {
+        if is_worse(now, before) && !has_only_met_a_pause(before, now) {
             let is_excused = may_be_chance && !has_collapsed(now, before);
             Some(if is_excused { Self::WorseAtALimit } else { Self::StepBack })
         } else if is_worse(before, now) {
@@ -46,6 +46,13 @@ impl Change {
             None
         }
     }
+}
+
+/// Returns whether the first failure is the trade that the changelog of 0.4.0 announces: a write
+/// ends within its timeout, also in a pause.
+fn has_only_met_a_pause(before: &Finding, now: &Finding) -> bool {
+    (before.verdict, now.verdict) == (Verdict::Clean, Verdict::Recovered)
+        && now.evidence.contains("may or may not have been written: it has met a pause")
 }
 
 /// Returns whether a confirmed call has timed out in a stall that is exactly as long as its reply

@@ -214,6 +214,17 @@ fn refused_listener_is_rarely_tried_again() {
 }
 
 #[test]
+fn only_a_long_lease_keeps_looking_for_a_server_that_is_away() {
+    for (ttl, tries) in [(10_000, 0..=20), (30_000, 250..=310)] {
+        let mut client = Client::new();
+        client.hold("k", ttl);
+        let refused = BackendError::new(BackendErrorKind::Unreachable, "connection refused");
+        client.run_with(at(600_000), |_| Err(refused.clone()));
+        assert!(tries.contains(&client.counts().0), "{ttl}: {:?}", client.counts());
+    }
+}
+
+#[test]
 fn lost_listener_makes_the_client_read_again() {
     let mut client = Client::new();
     let (lease, _) = client.hold("k", TTL);
