@@ -11,6 +11,7 @@ use tairlock_tests::{
     Proxy, Server,
     deployment::{Cluster, Replicated},
     driver::{Config, Driver, LockOptions, OnceOptions, TestClient, ValueOptions},
+    proxy::Fault,
     real_time::wait_until,
     server::Builder,
     test_server::Endpoint,
@@ -23,6 +24,8 @@ for_either_driver!(
     stated_confirmation_starts_as_the_default_does,
     server_without_a_replica_needs_one_free_connection,
     cluster_opens_both_connections_of_a_node_side_by_side,
+    first_call_on_a_node_outlasts_a_silent_connection_that_it_does_not_need,
+    start_after_an_outage_asks_about_eviction,
     sentinels_primary_opens_both_connections_side_by_side,
 );
 
@@ -130,6 +133,33 @@ fn cluster_opens_both_connections_of_a_node_side_by_side(driver: &dyn Driver) {
         let tag = format!("{{{}}}", key_at(&cluster, shard));
         assert_starts_in(driver, (cluster.proxies(), &config), (&tag, hold), start + 2);
     }
+}
+
+fn first_call_on_a_node_outlasts_a_silent_connection_that_it_does_not_need(driver: &dyn Driver) {
+    let cluster = Cluster::proxied(Server::redis7).expect("a cluster");
+    let limit = Some(Duration::from_secs(10));
+    let at = Endpoint::Cluster(cluster.urls());
+    let config = Config { response: limit, connect: limit, ..Config::at(at) };
+    let client = driver.connect(&config).expect("a client");
+    // Only a confirming connection asks this as it opens.
+    cluster.proxies().iter().for_each(|it| it.always("INFO server", Fault::Swallow));
+    for shard in [0, 1] {
+        take(&*client, &LockOptions::new(&key_at(&cluster, shard)).ttl(60_000).wait(0));
+    }
+}
+
+/// With a stated number, the confirming connection is the only one that opens.
+fn start_after_an_outage_asks_about_eviction(driver: &dyn Driver) {
+    let (_servers, proxy, config) = hosted();
+    let confirm = Some(Confirm::replicas(1));
+    let config = Config { confirm, is_lazy: true, polls: true, ..config };
+    let client = driver.connect(&config).expect("a client");
+    proxy.refuse(true);
+    assert!(client.acquire(&LockOptions::new("k").wait(0)).is_err());
+    proxy.refuse(false);
+    let _guard = take(&*client, &LockOptions::new("k").wait(60_000));
+    let sent = proxy.all_commands();
+    assert!(sent.iter().any(|it| it.is("INFO memory")), "{:?}", proxy.texts());
 }
 
 /// `ROLE` precedes the probes, which a demoted primary could block. A quick `WAIT` follows them,
