@@ -144,7 +144,7 @@ fn first_call_on_a_node_outlasts_a_silent_connection_that_it_does_not_need(drive
     // Only a confirming connection asks this as it opens.
     cluster.proxies().iter().for_each(|it| it.always("INFO server", Fault::Swallow));
     for shard in [0, 1] {
-        let lock = LockOptions::new(&key_at(&cluster, shard)).ttl(60_000).wait(0);
+        let lock = LockOptions::new(key_at(&cluster, shard)).ttl(60_000).wait(0);
         take(&*client, &LockOptions { confirm: Some(Confirm::none()), ..lock });
     }
 }
