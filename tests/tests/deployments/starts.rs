@@ -145,7 +145,7 @@ fn first_call_on_a_node_outlasts_a_silent_connection_that_it_does_not_need(drive
     cluster.proxies().iter().for_each(|it| it.always("INFO server", Fault::Swallow));
     for shard in [0, 1] {
         let lock = LockOptions::new(key_at(&cluster, shard)).ttl(60_000).wait(0);
-        take(&*client, &LockOptions { confirm: Some(Confirm::none()), ..lock });
+        take(&*client, &lock.confirm(Confirm::none()));
     }
 }
 

@@ -11,7 +11,8 @@ use std::{
 use futures_util::future::join;
 use tairlock::{Client, LockGuard, ReleaseOutcome, Versioned, WaitMode};
 use tairlock_tests::{
-    Proxy, Server, cancel_at::at_every_poll, proxy::Fault, server::Builder, targets::tair,
+    Proxy, Server, cancel_at::at_every_poll, proxy::Fault, real_time::wait_until, server::Builder,
+    targets::tair,
 };
 
 use crate::{
@@ -58,11 +59,11 @@ impl<'a, E: Executor> Setup<'a, E> {
         let other = executor.block_on(client).expect("a client");
         executor.block_on(release(take(&other, "warm")));
         // The start has also opened a confirming connection, whose end the server learns later.
-        let (mut alone, until) = (registered(&server), Instant::now() + HANG_TIMEOUT);
-        while alone["connected_clients"] != "2" {
-            assert!(Instant::now() < until, "{alone:?}");
+        let mut alone = registered(&server);
+        wait_until("two connected clients", || {
             alone = registered(&server);
-        }
+            alone["connected_clients"] == "2"
+        });
         Self { executor, server, other, alone }
     }
 

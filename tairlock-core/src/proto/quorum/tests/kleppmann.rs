@@ -72,8 +72,8 @@ fn k3_pause_during_request_grants_and_leaves_nothing() {
     assert_eq!(servers.holders("a"), 0);
 }
 
-/// K4: every lock allows a pause after the check. `paused_holder.rs` shows that on a real server, and that the data store
-/// must refuse the late write by its fence. A quorum issues no fence.
+/// K4: every lock allows a pause after the check. `paused_holder.rs` shows that on a real server,
+/// and that the data store must refuse the late write by its fence. A quorum issues no fence.
 #[test]
 fn k5_quorum_issues_no_fence() {
     let mut servers = Servers::new(5);
