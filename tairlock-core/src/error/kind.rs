@@ -20,8 +20,8 @@ pub enum BackendErrorKind {
     /// A proxy that gets no reply from its upstream server reports this too, and so does a lock
     /// for up to 10 s after the server has restarted without `appendonly`.
     NotReady,
-    /// The server is full (`maxmemory`) and rejects writes that need memory. One that could evict
-    /// what a call creates counts as full too, unless the client has `accept_eviction`.
+    /// The server is full (`maxmemory`) and rejects writes that need memory. One that has just
+    /// evicted keys counts as full too, unless the client has `accept_eviction`.
     OutOfMemory,
     /// The key holds a value of another type.
     WrongType,
@@ -45,6 +45,8 @@ pub enum BackendErrorKind {
 pub(crate) enum Cause {
     /// The server is a replica, or is disabled, as Tair is in a switchover.
     Replica,
+    /// The server is a primary that a failover has replaced.
+    Replaced,
     /// A replica has refused to wait for replicas.
     WaitOnReplica,
     /// The server has fewer replicas than `min-replicas-to-write`.

@@ -1,4 +1,4 @@
-//! [`Successor`]: the promoted primary that an endpoint has led a confirming connection to.
+//! [`Successor`]: the promoted primary that an endpoint has led a new connection to.
 
 use std::sync::{
     Mutex,
@@ -19,7 +19,7 @@ pub(super) struct Successor {
 
 struct Known {
     id: ServerId,
-    /// Whether the last confirming connection has reached it.
+    /// Whether the last new connection has reached it.
     is_current: bool,
 }
 
@@ -38,7 +38,7 @@ impl Successor {
         if is_given && known.as_ref().is_some_and(|it| it.is_current) { 0 } else { self.count() }
     }
 
-    /// Records the server of a confirming connection, and returns the number of successors.
+    /// Records the server of a new connection, and returns the number of successors.
     pub(super) fn record(&self, reached: &ServerId) -> u64 {
         let mut known = lock(&self.known);
         // An endpoint that alternates between two primaries must not move the client at each turn.
