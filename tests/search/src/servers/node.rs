@@ -96,6 +96,12 @@ impl Node {
         self.memory = self.memory.map(Memory::restarted);
     }
 
+    /// Loses the data without a notification, as a restart without persistence does.
+    #[cfg(test)]
+    pub fn lose_keys(&mut self) {
+        self.keys.clear();
+    }
+
     /// Evicts all keys with an expiry, and returns them.
     pub(super) fn evict(&mut self) -> Vec<Bytes> {
         let expiring = self.keys.iter().filter(|(_, it)| it.expires());

@@ -10,6 +10,7 @@ mod mild;
 mod pool;
 mod quorum;
 mod rates;
+mod reconnects;
 #[path = "../../../offline/troubles/table.rs"]
 mod table;
 mod waiters;

@@ -1,0 +1,87 @@
+//! What a client concludes when some of its connections end.
+
+use futures_util::future::join;
+use tairlock_offline::world::{now, simulate, sleep};
+
+use crate::{
+    client::Setup,
+    ms,
+    servers::{Latency, Servers, with},
+};
+
+const POOLED: Setup = Setup { is_pooled: true, ..Setup::URL_ALONE };
+
+/// The confirming connection stays on the old primary. A write that creates its value is never
+/// repeated, so it would end as `MaybeCommitted` there.
+#[test]
+fn ordinary_connection_that_reaches_the_promoted_replica_moves_the_next_write() {
+    for setup in [Setup::URL_ALONE, POOLED] {
+        simulate(0, async move {
+            Servers::start(0, 1, 1);
+            let client = setup.connect(0).await;
+            _ = client.lock("job").acquire().await.unwrap().release().await.unwrap();
+            sleep(ms(100)).await;
+            with(|it| {
+                let promoted = it.promote().unwrap();
+                it.move_address(promoted);
+                // The confirming connection was the first to open.
+                let mut numbers = 0..;
+                it.close(|_| numbers.next() == Some(1));
+            });
+            assert!(client.inspect("job").await.unwrap().is_none());
+            let value = client.versioned::<i64>("value");
+            value.create(&1).await.unwrap();
+            assert_eq!(value.read().await.unwrap().unwrap().value, 1);
+        });
+    }
+}
+
+/// An `overwrite` is never repeated, so it would end as `MaybeCommitted` on a closed connection.
+#[test]
+fn reply_that_was_under_way_when_all_connections_closed_spares_its_own_no_check() {
+    simulate(0, async {
+        Servers::start(0, 1, 0);
+        let value = POOLED.connect(0).await.versioned::<i64>("value");
+        value.overwrite(&1).await.unwrap();
+        value.read().await.unwrap();
+        with(|it| it.latency = Latency::of(ms(600)));
+        let others = async {
+            sleep(ms(50)).await;
+            with(|it| it.latency = Latency::NEAR);
+            value.read().await.unwrap();
+            with(|it| it.close(|_| true));
+            value.read().await.unwrap();
+        };
+        join(value.read(), others).await.0.unwrap();
+        value.overwrite(&2).await.unwrap();
+    });
+}
+
+/// A rival doubts a free lock for only 10 s, and the command line needs time to end its command.
+#[test]
+fn holders_with_a_long_ttl_learn_of_a_restart_within_four_seconds() {
+    for outage in [100, 5_000, 28_000, 110_000] {
+        simulate(0, async move {
+            Servers::start(0, 1, 0);
+            let client = Setup::URL_ALONE.connect(0).await;
+            let locks = [
+                client.lock("plain"),
+                client.rw_lock("read").reader(),
+                client.rw_lock("written").writer(),
+            ];
+            let mut guards = Vec::new();
+            for lock in locks {
+                guards.push(lock.ttl(ms(300_000)).acquire().await.unwrap());
+            }
+            sleep(ms(7_000)).await;
+            with(|it| {
+                it.close(|_| true);
+                it.primary().restart(now() + ms(outage));
+                it.primary().lose_keys();
+            });
+            sleep(ms(outage + 4_000)).await;
+            let held: Vec<_> = guards.iter().map(|it| it.is_held()).collect();
+            assert_eq!(held, [false; 3], "after an outage of {outage} ms");
+        });
+    }
+}
