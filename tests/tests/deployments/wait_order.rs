@@ -162,21 +162,25 @@ fn sentinels_primary_gets_nothing_long_behind_a_wait(driver: &dyn Driver) {
     assert_order(slice::from_ref(&proxy), "dead");
 }
 
-/// A lock without a wait has a separate `WAIT`, whose pipeline carries the script once a second.
+/// The pipeline of a lock's `WAIT` carries the script once a second.
 fn record_is_read_without_a_further_round_trip(driver: &dyn Driver) {
-    poll_in_two_round_trips(driver, CommandSet::Detect);
+    grant_with_poll(driver, CommandSet::Detect, 1);
 }
 
 /// The script followed the `WAIT`, in a third round trip. It must not come between the write and
 /// the `WAIT` either, which a proxy could then send to the script's shard.
 fn record_is_read_before_the_write_behind_what_may_be_a_proxy(driver: &dyn Driver) {
-    let commands = poll_in_two_round_trips(driver, CommandSet::Valkey);
+    let commands = grant_with_poll(driver, CommandSet::Valkey, 2);
     let place = |words| commands.iter().rposition(|it| it.is(words)).expect(words);
     assert!(place("EVAL") < place("SET k"), "{commands:?}");
 }
 
-/// Returns the commands on the connection of a grant that has read the record.
-fn poll_in_two_round_trips(driver: &dyn Driver, command_set: CommandSet) -> Vec<Command> {
+/// Returns the commands on the connection of a grant that has read the record within its `round_trips`.
+fn grant_with_poll(
+    driver: &dyn Driver,
+    command_set: CommandSet,
+    round_trips: usize,
+) -> Vec<Command> {
     let servers = Replicated::start(Server::valkey9, 2).expect("servers");
     let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
     let confirm = Some(DEGRADING.timeout(HANG_TIMEOUT));
@@ -184,7 +188,7 @@ fn poll_in_two_round_trips(driver: &dyn Driver, command_set: CommandSet) -> Vec<
     let mut commands = Vec::new();
     let client = driver.connect(&config).expect("a client");
     // A busy machine can delay a replica beyond the first `WAIT`.
-    wait_until("a poll of the record in two round trips", || {
+    wait_until("a poll of the record in the round trips of a grant", || {
         proxy.clear();
         let guard = take(&*client, &LockOptions::new("k").ttl(600_000));
         commands = proxy.commands();
@@ -193,7 +197,7 @@ fn poll_in_two_round_trips(driver: &dyn Driver, command_set: CommandSet) -> Vec<
         commands.retain(|it| it.connection == own);
         let mut trips: Vec<_> = commands.iter().map(|it| it.round_trip).collect();
         trips.dedup();
-        commands.iter().any(|it| it.is("EVAL")) && trips.len() == 2
+        commands.iter().any(|it| it.is("EVAL")) && trips.len() == round_trips
     });
     commands
 }
