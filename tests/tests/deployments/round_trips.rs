@@ -22,6 +22,7 @@ for_either_driver!(
     thousand_locks_take_four_round_trips_and_two_waits,
     free_locks_share_one_wait_for_each_shard,
     locks_behind_a_busy_one_share_one_wait,
+    only_the_first_try_at_a_busy_lock_waits_for_replicas,
 );
 
 /// The calls of which the cheapest counts. Others also open connections, load scripts or renew.
@@ -286,4 +287,18 @@ fn locks_behind_a_busy_one_share_one_wait(driver: &dyn Driver) {
     });
     // One is for the lock that it has waited for.
     assert_eq!(counts.min(), Some(2));
+}
+
+fn only_the_first_try_at_a_busy_lock_waits_for_replicas(driver: &dyn Driver) {
+    let servers = Replicated::start(Server::redis7, 1).expect("servers");
+    let proxy = Proxy::start(servers.primary().addr()).expect("a proxy");
+    let holder = crate::patient(driver, Endpoint::Url(servers.primary().url()));
+    let rival = crate::patient(driver, Endpoint::Url(proxy.url()));
+    let _held = take(&*holder, &lock("k"));
+    let counts = (0..CALLS).map(|_| {
+        proxy.clear();
+        assert!(rival.try_acquire(&lock("k")).expect("a reply").is_none());
+        proxy.count("WAIT")
+    });
+    assert_eq!(counts.min(), Some(0));
 }

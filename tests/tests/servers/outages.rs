@@ -8,7 +8,7 @@ use std::{
 use tairlock::ReleaseOutcome;
 use tairlock_tests::{
     HANG_TIMEOUT, Proxy, Server,
-    driver::{Config, Driver, LockOptions},
+    driver::{BlockingDriver, Config, Driver, LockOptions},
     real_time::{await_renewal, wait_until},
 };
 
@@ -40,6 +40,26 @@ fn many_dropped_guards_are_all_released(driver: &dyn Driver) {
     assert!(kept.iter().all(|guard| guard.lease().is_held()));
     assert!(client.close(), "all releases are acknowledged");
     assert_eq!(keys(), 0);
+}
+
+/// A loop over many guards would otherwise wait for a connect timeout at each one.
+#[test]
+fn blocking_drop_does_not_wait_after_a_failed_connect() {
+    const CONNECT: Duration = Duration::from_secs(2);
+    let server = Server::redis7().start().expect("a server");
+    let config = Config { connect: Some(CONNECT), polls: true, ..Config::patient(server.url()) };
+    let client = BlockingDriver.connect(&config).expect("a client");
+    let guards = ["a", "b", "c"].map(|key| take(&*client, &LockOptions::new(key).ttl(600_000)));
+    redis::cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).exec(&mut server.cli()).expect("KILL");
+    server.pause();
+    client.try_acquire(&LockOptions::new("other")).map(drop).expect_err("the server is silent");
+    // A busy machine can delay any one of them.
+    let times = guards.map(|guard| {
+        let began = Instant::now();
+        drop(guard);
+        began.elapsed()
+    });
+    assert!(times.iter().any(|it| *it < CONNECT / 2), "{times:?}");
 }
 
 /// Each may take its wait and one response timeout: 0.7 s. One after the other, they took 0.2 s each for connecting.

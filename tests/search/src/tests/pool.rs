@@ -243,6 +243,19 @@ fn lock_after_an_idle_minute_opens_no_connection() {
         hold().await;
         sleep(ms(200_000)).await;
         assert_eq!(hold().await, (2, 0), "round trips, and new connections");
+        // After a stall, two connections get their replies at once, and so become idle together.
+        let holder = Setup::PLAIN.connect(1).await;
+        let _held = holder.lock_all(["0", "1"]).ttl(ms(900_000)).acquire().await.unwrap();
+        for _ in 0..3 {
+            with(|it| it.primary().stalled_until = now() + ms(200));
+            let tries = (0..2).map(async |number| {
+                sleep(ms(2) * number).await;
+                assert!(client.lock(number.to_string()).try_acquire().await.unwrap().is_none());
+            });
+            join_all(tries).await;
+        }
+        sleep(ms(200_000)).await;
+        assert_eq!(hold().await.1, 0, "new connections after a burst");
     });
 }
 
