@@ -15,8 +15,8 @@ impl ClientBuilder {
     /// such as its fence, are in one slot, whatever bytes the lock's key has.
     ///
     /// The client follows redirections (`MOVED`, `ASK`). While slots move or a primary is replaced, it retries within
-    /// the caller's deadline, on the node that then serves the key. A failover can lose the last writes, because
-    /// replication is asynchronous: a lock that is lost in this way is noticed at its next renewal at the latest.
+    /// the caller's deadline, on the node that then serves the key. By default, a write counts only when the
+    /// replicas of its shard have it, so a failover keeps it.
     ///
     /// While a slot migrates, some calls have to wait for the end of the migration: a lock with a
     /// fencing token, an update of several values of which one is new, a confirmed update that
