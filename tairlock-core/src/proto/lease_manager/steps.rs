@@ -3,6 +3,7 @@
 use super::{
     InFlight, LeaseManager, ManagedLease,
     node_queue::{LeaseChannel, NodeQueue},
+    renewal_pace,
     watch::Watches,
 };
 use crate::{
@@ -22,7 +23,7 @@ impl<R: Clone> LeaseManager<R> {
                 managed.renew
                     && !managed.in_flight
                     && at < managed.lease.valid_until()
-                    && at <= now + managed.ttl.as_duration() / 30
+                    && at <= now + renewal_pace(&managed.lease, managed.ttl).as_duration() / 30
             };
             if at > now && !(is_renewing && lease.is_some_and(is_early)) {
                 break;

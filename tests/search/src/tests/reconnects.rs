@@ -36,6 +36,27 @@ fn ordinary_connection_that_reaches_the_promoted_replica_moves_the_next_write() 
     }
 }
 
+#[test]
+fn opening_that_the_old_primary_answers_late_is_compared_with_its_successor() {
+    simulate(0, async {
+        Servers::start(0, 1, 1);
+        let value = Setup::URL_ALONE.connect(0).await.versioned::<i64>("value");
+        value.create(&1).await.unwrap();
+        sleep(ms(100)).await;
+        with(|it| {
+            it.close(|_| true);
+            it.primary().stalled_until = now() + ms(500);
+        });
+        let failover = async {
+            sleep(ms(200)).await;
+            with(|it| it.promote().map(|node| it.move_address(node)));
+            value.overwrite(&2).await.unwrap();
+        };
+        _ = join(value.read(), failover).await;
+        assert_eq!(value.read().await.unwrap().unwrap().value, 2);
+    });
+}
+
 /// An `overwrite` is never repeated, so it would end as `MaybeCommitted` on a closed connection.
 #[test]
 fn reply_that_was_under_way_when_all_connections_closed_spares_its_own_no_check() {
@@ -60,7 +81,8 @@ fn reply_that_was_under_way_when_all_connections_closed_spares_its_own_no_check(
 /// A rival doubts a free lock for only 10 s, and the command line needs time to end its command.
 #[test]
 fn holders_with_a_long_ttl_learn_of_a_restart_within_four_seconds() {
-    for outage in [100, 5_000, 28_000, 110_000] {
+    let outages = [100, 5_000, 28_000, 110_000];
+    for (outage, max_hold) in outages.into_iter().flat_map(|it| [(it, 300_000), (it, 900_000)]) {
         simulate(0, async move {
             Servers::start(0, 1, 0);
             let client = Setup::URL_ALONE.connect(0).await;
@@ -71,7 +93,7 @@ fn holders_with_a_long_ttl_learn_of_a_restart_within_four_seconds() {
             ];
             let mut guards = Vec::new();
             for lock in locks {
-                guards.push(lock.ttl(ms(300_000)).acquire().await.unwrap());
+                guards.push(lock.ttl(ms(300_000)).max_hold(ms(max_hold)).acquire().await.unwrap());
             }
             sleep(ms(7_000)).await;
             with(|it| {
@@ -81,7 +103,7 @@ fn holders_with_a_long_ttl_learn_of_a_restart_within_four_seconds() {
             });
             sleep(ms(outage + 4_000)).await;
             let held: Vec<_> = guards.iter().map(|it| it.is_held()).collect();
-            assert_eq!(held, [false; 3], "after an outage of {outage} ms");
+            assert_eq!(held, [false; 3], "an outage of {outage} ms, a hold of {max_hold} ms");
         });
     }
 }

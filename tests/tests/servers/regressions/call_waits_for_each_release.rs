@@ -65,7 +65,7 @@ fn slow_failure_of_several_locks_awaits_no_release(driver: &dyn Driver) {
 
 fn failed_downgrade_awaits_no_release(driver: &dyn Driver) {
     let (_server, proxy, client) = proxied(driver, HANG_TIMEOUT);
-    let writer = take(&*client, &lock("k").part(Part::Write));
+    let writer = take(&*client, &lock("k").part(Part::Write).fixed());
     proxy.clear();
     proxy.once("EVALSHA", Fault::Answer(b"-OOM refused\r\n".to_vec()));
     proxy.once("EVALSHA", Fault::Swallow);
