@@ -19,7 +19,7 @@ use tower::ServiceExt;
 
 #[tairlock::optimistic_retry(
     keys = ["{{{user}}}:balance", "{{{user}}}:credit:{id}"],
-    timeout = "90s"
+    timeout = "130s"
 )]
 async fn credit(
     #[value(default = 0)] balance: &mut u64,
@@ -51,7 +51,7 @@ fn routes(client: Client) -> Router {
 /// The mistake that the page warns of: the id is not checked.
 #[tairlock::optimistic_retry(
     keys = ["{{{user}}}:balance", "{{{user}}}:credit:{id}"],
-    timeout = "90s"
+    timeout = "130s"
 )]
 async fn credit_blindly(
     #[value(default = 0)] balance: &mut u64,
@@ -204,7 +204,7 @@ async fn layers_inherit_the_clients_ttl() {
 }
 
 // Another program has sent `EXSET seats:lear-20:00 100 EX 3600`.
-#[tairlock::optimistic_retry(key = "seats:{show:raw}", expire = keep, timeout = "90s")]
+#[tairlock::optimistic_retry(key = "seats:{show:raw}", expire = keep, timeout = "130s")]
 async fn take_seat(#[value] left: &mut u32, show: &str) -> anyhow::Result<()> {
     *left = left.checked_sub(1).context("sold out")?;
     Ok(())

@@ -54,7 +54,12 @@ functions! {
         assert!(lease.fence().is_some(), "{way:?}");
         assert_eq!(confirmed_ttl(store.server(), "k"), Some(TTL), "{way:?}");
         call!(store.advance(TTL / 3));
-        let left = if case.renews { TTL } else { TTL - TTL / 3 };
+        let left = match way {
+            _ if !case.renews => TTL - TTL / 3,
+            // These have just had their third renewal, after 3,333 ms each.
+            Way::Reader | Way::Writer | Way::Permits => TTL - Duration::from_millis(1),
+            _ => TTL,
+        };
         assert_eq!(confirmed_ttl(store.server(), "k"), Some(left), "{way:?}");
         call!(store.advance(case.work - TTL / 3));
         Ok(())
