@@ -44,11 +44,14 @@ fn opening_that_the_old_primary_answers_late_is_compared_with_its_successor() {
         value.create(&1).await.unwrap();
         sleep(ms(100)).await;
         with(|it| {
+            it.latency = Latency::of(ms(30));
             it.close(|_| true);
-            it.primary().stalled_until = now() + ms(500);
         });
         let failover = async {
-            sleep(ms(200)).await;
+            // The read has found its connection closed, and has begun to open another.
+            sleep(ms(20)).await;
+            with(|it| it.primary().stalled_until = now() + ms(600));
+            sleep(ms(100)).await;
             with(|it| it.promote().map(|node| it.move_address(node)));
             value.overwrite(&2).await.unwrap();
         };
