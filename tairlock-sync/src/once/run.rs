@@ -17,8 +17,9 @@ impl<T> Once<T> {
     /// again. A lost lease does not stop the body.
     ///
     /// If the server does not take the result within 5 s, the call still returns it, and the client stores it in the background when
-    /// the server is back. It gives up a result that is too large for the server or the link. A result that the codec cannot encode is returned too, with a warning in the log; the work is
-    /// recorded as done, and later callers get [`Error::Decode`].
+    /// the server is back. It gives up a result that is too large for the server or the link.
+    /// A result that the codec cannot encode is returned too, with a warning in the log. The work
+    /// is then recorded as done, and later callers get [`Error::Decode`].
     ///
     /// [`Once`] has an example.
     ///
