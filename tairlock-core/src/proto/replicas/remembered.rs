@@ -102,7 +102,7 @@ impl Remembered {
     /// A replica can hang for days, and each of many short programs would otherwise wait for it.
     pub(super) fn has_just_tried_out_of_sync(&self, now: Timestamp) -> bool {
         let is_fresh = |it: &Record| self.time_at(now).abs_diff(it.seen) < MAX_GAP;
-        self.stored.as_ref().is_some_and(|it| !it.out_of_sync.is_empty() && is_fresh(it))
+        self.stored.as_ref().is_some_and(|it| it.has_out_of_sync() && is_fresh(it))
             && self.server_time.is_some()
             && !self.has_joiner()
     }

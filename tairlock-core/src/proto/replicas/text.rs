@@ -12,7 +12,7 @@ use crate::proto::Address;
 const NONE: &str = "-";
 
 pub(super) fn encode(record: &Record) -> String {
-    let Record { timers, seen, counters, term, in_sync, out_of_sync, departures } = record;
+    let Record { timers, seen, counters, term, in_sync, out_of_sync, departures, .. } = record;
     let list = |addresses: &BTreeSet<Address>| {
         word(addresses.iter().map(|it| format!("{}:{}", it.host, it.port)))
     };
@@ -24,7 +24,7 @@ pub(super) fn encode(record: &Record) -> String {
     let millis = |time: Duration| time.as_millis().to_string();
     let Some(oldest) = record.running().last() else {
         let seen =
-            if out_of_sync.is_empty() { String::new() } else { format!(" {}", millis(*seen)) };
+            if record.has_out_of_sync() { format!(" {}", millis(*seen)) } else { String::new() };
         return format!("{head} {NONE}{seen}");
     };
     // 0.2.0 has one timer, at whose end it falls to `best`. So it gives up no younger replica.
@@ -56,7 +56,8 @@ pub(super) fn decode(text: &str) -> Option<Record> {
 
 fn with_period(record: &Record, words: &[&str]) -> Option<Record> {
     if let [NONE, seen, ..] = *words {
-        return Some(Record { seen: millis(seen)?, ..record.clone() });
+        let hides_out_of_sync = record.term.is_none() && record.out_of_sync.is_empty();
+        return Some(Record { seen: millis(seen)?, hides_out_of_sync, ..record.clone() });
     }
     // Format 7 has no further words, and its clients drop them when they write.
     let [lasted, seen, best, syncs, ref further @ ..] = *words else { return None };
@@ -102,6 +103,7 @@ mod tests {
     fn record_is_written_as_it_was_read() {
         for text in [
             "0 - - - - -",
+            "0 - - - - - 9000",
             "1 a h:2 h:3 4,77 - 9000",
             "3 a ::1:1,h:2 - - 41000 9000 2 3,97 -,7000,41000 2,97",
             "2 - - - - 0 9000 0 - 0,0 -",

@@ -375,6 +375,7 @@ impl ReplicaWait {
             replicas.hints.is_only_stated =
                 (replicas.number(record).needed()..self.floor()).contains(&acked);
         }
+        let tries_hidden = replicas.is_hidden && self.purpose == Purpose::Prepare(true);
         let period = replicas.period(record);
         let (needed, timeout) = (period.number.needed(), record.effective_timeout());
         let has_usual_time = self.until.since(self.began) >= timeout;
@@ -388,6 +389,7 @@ impl ReplicaWait {
             acked,
             is_timely: self.written_at.is_some_and(|at| now.since(at) <= limit),
             is_final: lacks_link || has_timed_out,
+            tries_hidden,
             waited: now.since(self.began),
         };
         if self.purpose == Purpose::Write && (lacks_link || (has_timed_out && has_usual_time)) {
@@ -400,13 +402,14 @@ impl ReplicaWait {
         period.number.is_due(if acked < needed { now } else { self.sent_at })
             || period.number.is_news(self.evidence, links, now)
             || self.tries_out_of_sync(&period.number)
+            || tries_hidden
     }
 
     /// Returns whether this wait would keep a client's first write for replicas that were given up.
     fn tries_out_of_sync(&self, number: &Remembered) -> bool {
         matches!(self.purpose, Purpose::Prepare(_))
             && number.uncounted().is_some()
-            && number.record().is_some_and(|it| !it.out_of_sync.is_empty())
+            && number.record().is_some_and(Record::has_out_of_sync)
     }
 
     /// Judges the writes by the last `WAIT`, from which the record has learnt.

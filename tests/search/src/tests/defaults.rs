@@ -5,6 +5,7 @@ use std::time::Duration;
 use tairlock::{Client, Confirm, Error};
 use tairlock_offline::world::{now, simulate, sleep, spawn};
 
+use super::POOLED;
 use crate::{
     client::Setup,
     judge::{Verdict, judge},
@@ -17,7 +18,6 @@ use crate::{
     work::Work,
 };
 
-const POOLED: Setup = Setup { is_pooled: true, ..Setup::URL_ALONE };
 const SETUPS: [Setup; 2] = [Setup::URL_ALONE, POOLED];
 const LOSSES: [Loss; 4] = [Loss::Retired, Loss::Hung, Loss::Late(ms(8_000)), Loss::CrashLoop];
 
@@ -113,19 +113,23 @@ fn replica_that_returns_after_the_pause_is_awaited_again() {
 
 #[test]
 fn replica_that_was_given_up_delays_few_of_many_jobs() {
-    for (setup, loss) in SETUPS.into_iter().zip([Loss::Hung, Loss::Late(ms(8_000))]) {
-        let service = variants(1, &[lost(loss)]).next().unwrap();
-        let finding = judge(&Scenario { setup, is_short_lived: true, ..service });
-        assert_eq!(finding.verdict, Verdict::Recovered, "{finding:?}");
+    for loss in [Loss::Hung, Loss::Late(ms(8_000))] {
+        for service in variants(1, &[lost(loss)]) {
+            // Redis 7.0 does not count a hung replica for a connection that has written nothing.
+            let jobs = Scenario { is_short_lived: true, is_redis_70: false, ..service };
+            let finding = judge(&jobs);
+            assert_eq!(finding.verdict, Verdict::Recovered, "{finding:?}\n{jobs:?}");
+        }
     }
 }
 
 /// These jobs end before a count in the background could find the replica.
 #[test]
 fn jobs_await_a_replica_again_that_was_given_up_and_has_recovered() {
-    for distance in [ms(1), ms(150)] {
+    for (distance, hides) in [ms(1), ms(150)].into_iter().flat_map(|it| [(it, false), (it, true)]) {
         simulate(0, async move {
             Servers::start(0, 1, 1);
+            with(|it| it.hides_replicas = hides);
             let job = async |number| {
                 let client = Setup::URL_ALONE.connect(number).await;
                 let guard = client.lock(format!("job:{number}")).acquire().await?;
@@ -141,7 +145,7 @@ fn jobs_await_a_replica_again_that_was_given_up_and_has_recovered() {
             assert!(!job(numbers.next().unwrap()).await.unwrap());
             with(|it| it.primary().replicas[0].distance = distance);
             sleep(ms(10_000)).await;
-            assert!(job(numbers.next().unwrap()).await.unwrap(), "{distance:?}");
+            assert!(job(numbers.next().unwrap()).await.unwrap(), "{distance:?}, {hides}");
         });
     }
 }

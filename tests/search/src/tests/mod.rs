@@ -18,10 +18,13 @@ mod waiters;
 use tairlock_offline::world::sleep;
 
 use crate::{
+    client::Setup,
     ms,
     scenario::{ONSET, Scenario},
     trouble::{Kind, Trouble},
 };
+
+const POOLED: Setup = Setup { is_pooled: true, ..Setup::URL_ALONE };
 
 fn troubled(seed: u64, kind: Kind, millis: u64) -> Scenario {
     let trouble = Trouble::new(kind, ONSET, ms(millis));
