@@ -1,15 +1,16 @@
 //! What a client concludes when some of its connections end.
 
-use futures_util::future::join;
+use std::pin::pin;
+
+use futures_util::future::{join, select};
 use tairlock_offline::world::{now, simulate, sleep};
 
+use super::POOLED;
 use crate::{
     client::Setup,
     ms,
     servers::{Latency, Servers, with},
 };
-
-const POOLED: Setup = Setup { is_pooled: true, ..Setup::URL_ALONE };
 
 /// The confirming connection stays on the old primary. A write that creates its value is never
 /// repeated, so it would end as `MaybeCommitted` there.
@@ -79,6 +80,39 @@ fn reply_that_was_under_way_when_all_connections_closed_spares_its_own_no_check(
         join(value.read(), others).await.0.unwrap();
         value.overwrite(&2).await.unwrap();
     });
+}
+
+#[test]
+fn silent_connection_to_a_lagging_primary_keeps_no_call_from_its_successor() {
+    for setup in [Setup::URL_ALONE, POOLED] {
+        simulate(0, async move {
+            Servers::start(0, 1, 1);
+            let client = setup.connect(0).await;
+            let lock = async |key, delay| {
+                sleep(ms(delay)).await;
+                client.lock(key).acquire().await.unwrap()
+            };
+            // Each of these opens a confirming connection.
+            with(|it| it.latency = Latency::of(ms(30)));
+            let _earlier = join(lock("first", 0), lock("second", 5)).await;
+            with(|it| it.primary().replicas[0].pause(ms(60_000)));
+            let calls = async {
+                select(pin!(lock("third", 0)), pin!(lock("fourth", 5))).await;
+                now()
+            };
+            let failover = async {
+                sleep(ms(500)).await;
+                with(|it| {
+                    it.promote().map(|node| it.move_address(node));
+                    it.sockets[0].is_silent = true;
+                    it.close(|socket| !socket.is_silent);
+                });
+                now()
+            };
+            let (granted, moved) = join(calls, failover).await;
+            assert!(granted - moved < ms(700), "{:?}, {setup:?}", granted - moved);
+        });
+    }
 }
 
 /// A rival doubts a free lock for only 10 s, and the command line needs time to end its command.
