@@ -46,10 +46,10 @@ impl Replica {
         now() < self.loads_until
     }
 
-    /// Returns whether it has every write.
+    /// Returns whether it has every write of `key`.
     #[cfg(test)]
-    pub fn is_level(&self) -> bool {
-        self.stream.back().is_none_or(|it| it.0 <= now())
+    pub fn has(&self, key: &str) -> bool {
+        self.stream.iter().all(|it| it.0 <= now() || it.1 != key.as_bytes())
     }
 
     pub fn pause(&mut self, time: Duration) {

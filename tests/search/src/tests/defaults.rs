@@ -132,8 +132,9 @@ fn jobs_await_a_replica_again_that_was_given_up_and_has_recovered() {
             with(|it| it.hides_replicas = hides);
             let job = async |number| {
                 let client = Setup::URL_ALONE.connect(number).await;
-                let guard = client.lock(format!("job:{number}")).acquire().await?;
-                let is_protected = with(|it| it.primary().replicas[0].is_level());
+                let key = format!("job:{number}");
+                let guard = client.lock(key.as_str()).acquire().await?;
+                let is_protected = with(|it| it.primary().replicas[0].has(&key));
                 drop(guard);
                 client.shutdown(ms(5_000)).await;
                 Ok::<_, Error>(is_protected)

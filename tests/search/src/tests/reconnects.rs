@@ -104,6 +104,7 @@ fn silent_connection_to_a_lagging_primary_keeps_no_call_from_its_successor() {
                 sleep(ms(500)).await;
                 with(|it| {
                     it.promote().map(|node| it.move_address(node));
+                    it.primary().attach_replica(ms(0));
                     it.sockets[0].is_silent = true;
                     it.close(|socket| !socket.is_silent);
                 });
