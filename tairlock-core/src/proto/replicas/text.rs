@@ -56,7 +56,7 @@ pub(super) fn decode(text: &str) -> Option<Record> {
 
 fn with_period(record: &Record, words: &[&str]) -> Option<Record> {
     if let [NONE, seen, ..] = *words {
-        let hides_out_of_sync = record.term.is_none() && record.out_of_sync.is_empty();
+        let hides_out_of_sync = record.out_of_sync.is_empty();
         return Some(Record { seen: millis(seen)?, hides_out_of_sync, ..record.clone() });
     }
     // Format 7 has no further words, and its clients drop them when they write.
@@ -104,6 +104,7 @@ mod tests {
         for text in [
             "0 - - - - -",
             "0 - - - - - 9000",
+            "0 a h:2 - - - 9000",
             "1 a h:2 h:3 4,77 - 9000",
             "3 a ::1:1,h:2 - - 41000 9000 2 3,97 -,7000,41000 2,97",
             "2 - - - - 0 9000 0 - 0,0 -",
@@ -111,6 +112,13 @@ mod tests {
             assert_eq!(encode(&decode(text).unwrap()), text);
             assert_eq!(decode(&format!("{text} later=1")), decode(text));
         }
+    }
+
+    #[test]
+    fn record_that_needs_a_replica_keeps_no_try_of_a_hidden_one() {
+        let mut record = decode("0 - - - - - 9000").unwrap();
+        record.rise_to(1);
+        assert_eq!(encode(&record), "1 - - - - -");
     }
 
     #[test]
