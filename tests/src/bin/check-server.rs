@@ -2,7 +2,7 @@
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command line tool")]
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     env,
     process::{self, ExitCode},
     sync::{
@@ -10,15 +10,16 @@ use std::{
         mpsc::{RecvTimeoutError, channel},
     },
     thread,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use libtest_mimic::{Arguments, Completion, Conclusion, Failed, Trial};
+use tairlock::Error;
 use tairlock_core::sync::lock_ignoring_poison;
 use tairlock_tests::{
     HANG_TIMEOUT,
     conformance::{self, Case, Context},
-    driver::{BlockingDriver, Driver, TokioDriver},
+    driver::{BlockingDriver, Config, Driver, TestClient, TokioDriver},
     own_server::{OwnServer, Result, Survey},
     test_server::TestServer,
 };
@@ -36,6 +37,10 @@ const THREADS: usize = 2;
 /// The connections to each server that one case needs at most. `tests/deployments` checks that.
 const CONNECTIONS: usize = 32;
 
+/// The clients that are closed after a case. Some cases drop dozens one after the other, and a
+/// handle on each would keep all of their connections open.
+const CLOSED_CLIENTS: usize = 6;
+
 /// One run of the suite.
 struct Check {
     server: Arc<OwnServer>,
@@ -44,6 +49,39 @@ struct Check {
     others: Mutex<BTreeMap<String, Vec<String>>>,
     /// Why no further case begins.
     stopped: OnceLock<&'static str>,
+}
+
+/// A driver that closes its last clients when it is dropped.
+///
+/// A client that is only dropped keeps its connections for seconds, to repeat its last releases.
+/// They would add to those of the next cases.
+struct ClosingDriver {
+    driver: Arc<dyn Driver>,
+    clients: Mutex<VecDeque<Box<dyn TestClient>>>,
+}
+
+impl Driver for ClosingDriver {
+    fn name(&self) -> &'static str {
+        self.driver.name()
+    }
+
+    fn connect(&self, config: &Config) -> Result<Box<dyn TestClient>, Error> {
+        let client = self.driver.connect(config)?;
+        let mut clients = lock_ignoring_poison(&self.clients);
+        clients.push_front(client.another());
+        clients.truncate(CLOSED_CLIENTS);
+        Ok(client)
+    }
+
+    fn block_executor(&self, duration: Duration) {
+        self.driver.block_executor(duration);
+    }
+}
+
+impl Drop for ClosingDriver {
+    fn drop(&mut self) {
+        lock_ignoring_poison(&self.clients).drain(..).for_each(|client| _ = client.close());
+    }
 }
 
 fn main() -> ExitCode {
@@ -161,7 +199,9 @@ impl Check {
         thread::spawn({
             let name = name.clone();
             move || {
-                case(Context { test_server: &test_server, driver: &*driver, name: &name });
+                let driver = ClosingDriver { driver, clients: Mutex::default() };
+                case(Context { test_server: &test_server, driver: &driver, name: &name });
+                drop(driver);
                 _ = pass.send(());
             }
         });
