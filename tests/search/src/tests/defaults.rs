@@ -113,10 +113,11 @@ fn replica_that_returns_after_the_pause_is_awaited_again() {
 
 #[test]
 fn replica_that_was_given_up_delays_few_of_many_jobs() {
-    for loss in [Loss::Hung, Loss::Late(ms(8_000))] {
+    let losses = [Loss::Hung, Loss::Late(ms(8_000))].into_iter();
+    // Unlike Redis 7.0, Valkey counts a hung replica for a connection that has written nothing.
+    for (loss, is_redis_70) in losses.flat_map(|it| [(it, true), (it, false)]) {
         for service in variants(1, &[lost(loss)]) {
-            // Redis 7.0 does not count a hung replica for a connection that has written nothing.
-            let jobs = Scenario { is_short_lived: true, is_redis_70: false, ..service };
+            let jobs = Scenario { is_short_lived: true, is_redis_70, ..service };
             let finding = judge(&jobs);
             assert_eq!(finding.verdict, Verdict::Recovered, "{finding:?}\n{jobs:?}");
         }
