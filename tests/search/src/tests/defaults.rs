@@ -124,6 +124,19 @@ fn replica_that_was_given_up_delays_few_of_many_jobs() {
     }
 }
 
+/// The `WAIT` and the poll leave nothing of the wait's deadline for the check of the primary.
+#[test]
+fn pause_ends_on_a_distant_server() {
+    for (front, round_trip) in [(Front::Direct, ms(480)), (Front::KnownProxy, ms(400))] {
+        for near in variants(2, &[lost(Loss::Hung)]) {
+            let latency = Latency::of(round_trip);
+            let distant = Scenario { latency, front, works: vec![Work::Lock], ..near };
+            let finding = judge(&distant);
+            assert_eq!(finding.verdict, Verdict::Recovered, "{finding:?}\n{distant:?}");
+        }
+    }
+}
+
 /// These jobs end before a count in the background could find the replica.
 #[test]
 fn jobs_await_a_replica_again_that_was_given_up_and_has_recovered() {
